@@ -4,6 +4,7 @@ A feature is the package `features/NAME/` in each program that it needs. It may 
 but the core never imports it. Instead, where the core can be extended, it creates a registry and
 calls `register_features`. A feature that has a module named after that part, such as `controllers`
 or `health`, defines `register(registry)` there. `CONTRIBUTING.md` lists the parts.
+The largest feature, `applications`, is a top-level package with a layer for each program.
 
 Parts are imported separately and at their first use, so a process loads only what it runs.
 
@@ -16,6 +17,8 @@ from importlib import import_module
 from pathlib import Path
 from types import ModuleType
 from typing import Literal, TypeVar
+
+import holdfast
 
 FEATURES = (
     "networkpolicy",
@@ -37,7 +40,6 @@ FEATURES = (
     "log_search",
     "enrollment",
     "rotation",
-    "compose",
     "applications",
     "alerts",
     "support",
@@ -49,8 +51,6 @@ FEATURES = (
     "rewinds",
 )
 """The features, in the order in which they register."""
-SUBFEATURES = {"compose": "applications"}
-"""The features that are part of another one. For `DEPENDENCIES`, they count as that one."""
 DEPENDENCIES = {
     "applications": ("backups", "gateway", "images", "log_search", "operations", "rollouts"),
     "backups": (
@@ -82,6 +82,9 @@ DEPENDENCIES = {
 }
 """The other features that each feature imports. A test compares this with the source."""
 
+_APPLICATIONS = {"api": "model", "cli": "commands", "control": "controller"}
+"""The layer of `holdfast.applications` that extends each program."""
+
 _Program = Literal["api", "cli", "control", "netproxy", "node"]
 _Registry = TypeVar("_Registry")
 
@@ -98,10 +101,13 @@ def register_features(program: _Program, part: str, registry: _Registry) -> _Reg
 
 def import_part(program: _Program, part: str) -> list[ModuleType]:
     """Import this part of each feature that has it, without registering anything."""
-    package, modules = import_module(f"holdfast.{program}.features"), []
+    root, modules = Path(holdfast.__path__[0]), []
     for name in FEATURES:
+        package = [program, "features", name]
+        if name == "applications" and program in _APPLICATIONS:
+            package = [name, _APPLICATIONS[program]]
         # Asking the import system would import every feature's package in each CLI command.
-        path = Path(package.__path__[0], name, part)
+        path = root.joinpath(*package, part)
         if path.with_suffix(".py").exists() or (path / "__init__.py").exists():
-            modules.append(import_module(f"{package.__name__}.{name}.{part}"))
+            modules.append(import_module(".".join(("holdfast", *package, part))))
     return modules

@@ -13,9 +13,9 @@ import grpc
 from google.protobuf.message import DecodeError
 from grpc import StatusCode
 
-from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason, from_status, to_status
 from holdfast.api.meta.v1 import meta_pb2
+from holdfast.system.text import phrases
 
 STATUS_KEY = "holdfast-status-bin"
 STATUS_BYTES_MAX = 4096

@@ -1,7 +1,7 @@
 """Benchmarks for the published results. `bin/bench [NAME…]` runs each in its own process."""
 
 from holdfast import _process
-from holdfast.api import concurrency
+from holdfast.system.process import concurrency
 
 # Measure the code as Holdfast's own programs run it.
 _process.configure_grpc()

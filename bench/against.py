@@ -195,7 +195,7 @@ def _install(commit: str, folder: Path) -> None:
         python = str(folder / ".venv/bin/python")
         for argv in (
             ("pip", "install", "--quiet", "--disable-pip-version-check", "--editable", "."),
-            ("compileall", "-q", "api", "cli", "control", "node"),
+            ("compileall", "-q", "api", "applications", "cli", "control", "node", "system"),
         ):
             command = [python, "-m", *argv]
             subprocess.run(command, cwd=folder, env=_variables(), stdout=sys.stderr, check=True)

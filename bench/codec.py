@@ -13,8 +13,9 @@ from functools import partial
 from typing import Any
 
 from bench.results import emit
-from holdfast.api import codec, quantity
+from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.values import quantity
 
 CALLS = 2000
 RUNS = 3

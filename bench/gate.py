@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bench import against, instructions
 from bench.results import Measurement
-from holdfast.api import installed_programs
+from holdfast.system.packages import installed_programs
 
 NOISE = 0.01
 """The share by which two counts of the same code may differ. bench/README.md has measurements."""

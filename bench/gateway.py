@@ -45,7 +45,7 @@ from bench.gateway_from_zero import measure_from_zero
 from bench.gateway_objects import GATEWAY, Tree, host
 from bench.programs import cpu_s, enter_new_network_namespace, program, run_ip
 from bench.results import emit, python_speed
-from holdfast.api import codec, gateway_files, installed_programs, kinds, kubeconfig
+from holdfast.api import codec, kinds, kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway.gateway import (
@@ -55,12 +55,14 @@ from holdfast.api.features.gateway.gateway import (
     SETTINGS_NAMESPACE,
 )
 from holdfast.api.identity import for_gateway
+from holdfast.api.local import gateway_files
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
-from holdfast.api.outside_programs import INSTALL_COMMAND
 from holdfast.api.tls import credentials, keys
 from holdfast.control.access.ca import open_ca
 from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.haproxy.process import CONFIG_FILE
+from holdfast.system.packages import installed_programs
+from holdfast.system.packages.outside_programs import INSTALL_COMMAND
 from tests.support.cluster import haproxy_pids
 
 NODE, NAMESPACE = "edge", "default"

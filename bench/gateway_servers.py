@@ -14,7 +14,7 @@ from pathlib import Path
 import psutil
 
 from bench.gateway_clients import ADDRESS, WAIT_S
-from holdfast.api.installed_programs import find_haproxy
+from holdfast.system.packages.installed_programs import find_haproxy
 
 BACKENDS = ("10.99.0.2", "10.99.0.3")
 """Two addresses of the backend, which responds with the address on which it was reached."""

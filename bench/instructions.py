@@ -33,7 +33,9 @@ from bench.https import Server, connected, request
 from bench.lockstep import Lockstep
 from bench.programs import enter_new_network_namespace, run_ip
 from bench.results import emit
-from holdfast.api import codec, gateway_files, installed_programs
+from holdfast.api import codec
+from holdfast.api.local import gateway_files
+from holdfast.system.packages import installed_programs
 
 CONTROL_PARTS = ("pod", "create", "read", "watch")
 GATEWAY_PARTS = {

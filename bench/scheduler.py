@@ -24,7 +24,6 @@ from bench.results import emit, python_speed
 from holdfast.api import identity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.api.scheduling.v1 import scheduling_pb2 as scheduling
 from holdfast.control.cache import Cache, CacheUpdate
 from holdfast.control.event_budget import EventBudget
@@ -33,6 +32,7 @@ from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator, Intent, IntentVerb, Registry, bootstrap
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.raft_engine import RaftEngine
+from holdfast.system.process.gc_scheduler import GcScheduler
 
 NODES = 5000
 RUNS = 3

@@ -15,7 +15,7 @@ from bundle.archive import Manifest
 from bundle.package import assembly, deb, layers, mirrors, source
 from bundle.package.commands import say
 from bundle.target import PROCESSORS
-from holdfast.api import package_files
+from holdfast.system.packages import package_files
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})

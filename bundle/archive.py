@@ -7,7 +7,8 @@ import tarfile
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from holdfast.api import atomic_files, package_files
+from holdfast.system.files import atomic_files
+from holdfast.system.packages import package_files
 
 PACKAGE = "holdfast.deb"
 

@@ -25,10 +25,18 @@ PATHS = (
     "holdfast/__init__.py",
     "holdfast/_process.py",
     "holdfast/api",
+    "holdfast/applications/__init__.py",
+    "holdfast/applications/commands",
+    "holdfast/applications/compiler",
+    "holdfast/applications/compose",
+    "holdfast/applications/model",
+    "holdfast/applications/operations",
+    "holdfast/applications/planner",
     "holdfast/cli",
     "holdfast/runtime/__init__.py",
     "holdfast/runtime/_pid_namespaces.py",
     "holdfast/runtime/endpoints.py",
+    "holdfast/system",
 )
 """The files and folders in the wheel."""
 LIBRARIES = {

@@ -16,7 +16,8 @@ from pathlib import Path
 from bundle import ROOT, BundleError
 from bundle.package import haproxy
 from bundle.package.commands import run
-from holdfast.api import atomic_files, outside_programs, package_files
+from holdfast.system.files import atomic_files
+from holdfast.system.packages import outside_programs, package_files
 
 
 def update(environment: Path, sources: Path | None = None) -> str:

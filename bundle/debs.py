@@ -18,7 +18,7 @@ from pathlib import Path
 
 from bundle import BundleError
 from bundle.target import is_deb822, sources_for
-from holdfast.api import proxy_variables
+from holdfast.system.network import proxy_variables
 
 _SOURCES_HINT = "--sources FILE names other apt sources"
 # Clear the host's apt hooks and extra architectures, which apply only to its own packages.

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import escapes
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.rollout import status
 from holdfast.cli import pods, waits
 from holdfast.cli.commands import attach
 from holdfast.cli.progress import StatusLine
+from holdfast.system.text import escapes
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -12,7 +12,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import NamedTuple
 
-from holdfast.api import gateway_files, storage_files
+from holdfast.api.local import gateway_files, storage_files
 
 
 class MachineRole(StrEnum):

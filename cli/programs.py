@@ -38,8 +38,8 @@ def command(name: str) -> click.Command:
 
 def _require_mounts(flag: str, arguments: tuple[str, ...]) -> None:
     """Raise ApiError if the program would write beneath the mount point of a missing disk."""
-    from holdfast.api import configured_mounts
     from holdfast.api.errors import ApiError, Reason
+    from holdfast.system.files import configured_mounts
 
     words = [word for argument in arguments for word in argument.split("=", 1)]
     directories = [Path(value) for name, value in pairwise(words) if name == flag]

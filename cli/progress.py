@@ -21,8 +21,8 @@ from typing import Self
 
 import click
 
-from holdfast.api import escapes
 from holdfast.cli.output import terminal_guard
+from holdfast.system.text import escapes
 
 DELAY_S = 1.0
 """How long the work must take before the status line appears."""

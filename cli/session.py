@@ -23,12 +23,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from holdfast.api.bulk.batching import CRD_RESOURCE
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.escapes import printable
 from holdfast.cli import completers
 from holdfast.cli.input import discovery
 from holdfast.cli.progress import StatusLine
+from holdfast.system.process.concurrency import in_background
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -262,8 +262,8 @@ def run(
 @contextlib.asynccontextmanager
 async def connect(target: ClusterTarget, manager: str = "") -> AsyncIterator[Client]:
     """Yield the client that `run` uses. Call this only for a second cluster."""
-    from holdfast.api import traceparent
     from holdfast.api.client import Client
+    from holdfast.api.values import traceparent
 
     endpoint = target.endpoint
     _warn_of_expiry(endpoint.certificate_pem or b"")

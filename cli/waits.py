@@ -52,7 +52,7 @@ def parse_whole_seconds(text: str, minimum_s: int = 0, *, needs_unit: bool = Fal
 
 
 def _seconds(text: str, *, needs_unit: bool = False) -> float:
-    from holdfast.api import times
+    from holdfast.api.values import times
 
     try:
         return (times.parse_field_duration_s if needs_unit else times.parse_flag_duration_s)(text)

@@ -22,10 +22,10 @@ from typing import Any
 import click
 import uvloop
 
-from holdfast.api import api_workers, heap, ip_families, logs
 from holdfast.api.errors import ApiError
-from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
+from holdfast.api.local import api_workers
 from holdfast.api.objects import unreachable
+from holdfast.api.values.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.control import flags
 from holdfast.control import trace_settings as tracing_settings
 from holdfast.control.config import (
@@ -41,6 +41,8 @@ from holdfast.control.rpc.server import ListenError
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.etcd.target import EtcdUrlError, parse
 from holdfast.control.workers import sizing
+from holdfast.system.network import ip_families
+from holdfast.system.process import heap, logs
 
 TOLERATION_S_MAX = 365 * 24 * 3600
 DNS_OFFSET = 10

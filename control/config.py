@@ -8,12 +8,12 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from holdfast.api.ip_families import host_port
 from holdfast.api.objects import unreachable
 from holdfast.control.access.oidc.settings import OidcIssuer
 from holdfast.control.audit.settings import AuditConfig
 from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.trace_settings import CollectorSettings
+from holdfast.system.network.ip_families import host_port
 
 PORT = 6444
 DEFAULT_NAME = "control-1"

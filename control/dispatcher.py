@@ -12,7 +12,7 @@ from typing import TypeVar
 
 import structlog
 
-from holdfast.api.concurrency import cancel_and_wait
+from holdfast.system.process.concurrency import cancel_and_wait
 
 TaskKey = TypeVar("TaskKey")
 TaskState = TypeVar("TaskState")

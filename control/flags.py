@@ -13,12 +13,12 @@ from typing import Any
 
 import click
 
-from holdfast.api import text_encoding
 from holdfast.api.errors import ApiError
-from holdfast.api.ip_families import parse_address, parse_external
+from holdfast.api.values import text_encoding
 from holdfast.control.access.oidc import settings
 from holdfast.control.access.oidc.settings import ALGORITHMS, ClaimMapping, OidcIssuer
 from holdfast.control.audit.settings import AuditConfig
+from holdfast.system.network.ip_families import parse_address, parse_external
 
 Command = Callable[..., None]
 FlagValues = dict[str, Any]

@@ -15,9 +15,9 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.control.cache import CacheEventType, CacheUpdate
 from holdfast.control.timeslice import SLICE_S
+from holdfast.system.process.concurrency import cancel_and_wait
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheEntry

@@ -24,10 +24,8 @@ from typing import TYPE_CHECKING, Any
 import numpy
 import structlog
 
-from holdfast.api import heap, ip_families, ready
 from holdfast.api.client.readyz import ReadinessCheck
 from holdfast.api.feature_table import import_part, register_features
-from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.control import controllers, metrics
 from holdfast.control.access import Authenticator
 from holdfast.control.access.ca import open_ca
@@ -109,6 +107,9 @@ from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs, TokenIssuers
 from holdfast.control.webhooks.client import WebhookClient
 from holdfast.control.workers import sizing
+from holdfast.system.network import ip_families
+from holdfast.system.process import heap, ready
+from holdfast.system.process.gc_scheduler import GcScheduler
 
 if TYPE_CHECKING:
     from holdfast.control.workers.pool import ApiWorkerPool

@@ -15,8 +15,8 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.control.taskgroup import run_together
+from holdfast.system.process.concurrency import cancel_and_wait
 
 Hook = Callable[[], object]
 """A plain function or a coroutine function."""

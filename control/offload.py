@@ -15,11 +15,11 @@ from functools import partial
 from typing import ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
-from holdfast.api.concurrency import shield
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import Kind
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.control.validation.crd.custom_resources import validate
+from holdfast.system.process.concurrency import shield
 
 LARGE_BYTES = 32 << 10
 """Smaller inputs take a few milliseconds at most. Larger ones are typically CRDs."""

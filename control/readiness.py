@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
+from holdfast.api.advice.member_rules import REMOVED
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
-from holdfast.api.member_rules import REMOVED
 from holdfast.control.access import RequestCredentials
 from holdfast.control.store.engine import Engine, StoreError
 

@@ -18,7 +18,7 @@ import structlog
 
 from holdfast.api import identity
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.event_correlator import EventCorrelator, EventWrite, RecordedEvent
+from holdfast.api.objects.event_correlator import EventCorrelator, EventWrite, RecordedEvent
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:

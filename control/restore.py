@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 import click
 
-from holdfast.api import atomic_files
 from holdfast.api.backup.reader import BackupReader, CorruptBackupError
 from holdfast.api.errors import ApiError
 from holdfast.api.tls import keys
@@ -28,6 +27,7 @@ from holdfast.control.store.backup.restore import create_store
 from holdfast.control.store.commands import Key, StoreRow
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.replicated.loader import InitialState
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

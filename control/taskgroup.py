@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any
 
-from holdfast.api.concurrency import cancel_and_wait
+from holdfast.system.process.concurrency import cancel_and_wait
 
 
 async def run_together(*coroutines: Coroutine[Any, Any, None]) -> None:

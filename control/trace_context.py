@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Iterator
 from contextvars import ContextVar
 
-from holdfast.api import traceparent
-from holdfast.api.traceparent import TraceParent
+from holdfast.api.values import traceparent
+from holdfast.api.values.traceparent import TraceParent
 
 _CALLER: ContextVar[TraceParent | None] = ContextVar("traceparent", default=None)
 

@@ -15,13 +15,13 @@ from typing import Any
 
 import click
 
-from holdfast.api import logs
-from holdfast.api.concurrency import in_background, run_until_signal
 from holdfast.api.errors import ApiError
-from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
-from holdfast.api.gc_scheduler import GcScheduler
-from holdfast.api.outside_programs import HAPROXY
 from holdfast.gateway.main import GatewayConfig, cleanup, run
+from holdfast.system.packages.outside_programs import HAPROXY
+from holdfast.system.process import logs
+from holdfast.system.process.concurrency import in_background, run_until_signal
+from holdfast.system.process.flags import PATH, SETTINGS, ProgramCommand
+from holdfast.system.process.gc_scheduler import GcScheduler
 
 
 @click.command("gateway", cls=ProgramCommand, context_settings=SETTINGS)

@@ -13,12 +13,12 @@ from typing import Any
 
 from holdfast.api.client import Client
 from holdfast.api.client.leader_stream import follow_leader, read_update
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.api.rpc.v1 import gateways_pb2_grpc
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingUpdate
 from holdfast.gateway.dataplane import DataPlane
 from holdfast.gateway.updates import UpdateBacklog
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText
+from holdfast.system.metrics.histogram import BucketCounts
 
 IDLE_S = 60.0
 """How long the table may be without a frontend or `STANDBY_KEY` before the gateway retires."""

@@ -1,7 +1,7 @@
 """The entry points of `holdfast gateway`, and the list of its components.
 
 `run` serves until it is cancelled or the gateway retires, and `cleanup` stops HAProxy and erases
-the keys. `api.gateway_files` describes how the gateway is started.
+the keys. `api.local.gateway_files` describes how the gateway is started.
 """
 
 from __future__ import annotations
@@ -17,15 +17,16 @@ from typing import Protocol
 
 import structlog
 
-from holdfast.api import gateway_files, machine_identity, ready
 from holdfast.api.client import Client
-from holdfast.api.directory_lock import locked_by
-from holdfast.api.metrics import unix_socket
+from holdfast.api.local import gateway_files, machine_identity
+from holdfast.api.local.directory_lock import locked_by
 from holdfast.api.tls.connection import keep_connected
 from holdfast.gateway.agent import RoutingAgent
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy.plane import HaproxyDataPlane, stop
 from holdfast.gateway.metrics.reporter import TrafficReporter
+from holdfast.system.metrics import unix_socket
+from holdfast.system.process import ready
 
 POLL_S = 0.25
 """The interval between checks for credentials, while there are none."""

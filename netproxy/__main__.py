@@ -14,12 +14,12 @@ from typing import Any
 import click
 import uvloop
 
-from holdfast.api import heap, logs
-from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
-from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
 from holdfast.netproxy.config import PodRouting, ProxyMode
 from holdfast.netproxy.main import NetproxyConfig, cleanup, missing, run
+from holdfast.system.process import heap, logs
+from holdfast.system.process.concurrency import run_until_signal
+from holdfast.system.process.flags import PATH, SETTINGS, ProgramCommand
 
 DEFAULTS = NetproxyConfig("", Path(), Path())
 """A configuration with empty required fields, from which the flags take their defaults."""

@@ -17,16 +17,10 @@ from dataclasses import replace
 
 import structlog
 
-from holdfast.api import heap, ip_families
 from holdfast.api.client.backoff import JitteredBackoff
-from holdfast.api.concurrency import wait_for_event
-from holdfast.api.dns_clients import DnsClients
-from holdfast.api.metrics import unix_socket
-from holdfast.api.metrics.exposition import MetricsText
-from holdfast.api.netlink.notifications import SETTLE_S
+from holdfast.api.local.dns_clients import DnsClients
 from holdfast.api.objects.address_holder import held_by
 from holdfast.api.objects.node_network import MEASUREMENT_SOCKET, EncryptionStage
-from holdfast.api.phrases import join_first
 from holdfast.api.tls.credentials import proxies_socket
 from holdfast.netproxy import conntrack, measurement, snapshot, sources
 from holdfast.netproxy.cluster_state import ProxyState
@@ -60,6 +54,13 @@ from holdfast.netproxy.routes import inventory, kernel, neighbours, sysctls, tun
 from holdfast.netproxy.routes.desired import router_address
 from holdfast.netproxy.routes.paths import TUNNEL_PORT
 from holdfast.netproxy.routes.router import PodRouter
+from holdfast.system.metrics import unix_socket
+from holdfast.system.metrics.exposition import MetricsText
+from holdfast.system.netlink.notifications import SETTLE_S
+from holdfast.system.network import ip_families
+from holdfast.system.process import heap
+from holdfast.system.process.concurrency import wait_for_event
+from holdfast.system.text.phrases import join_first
 
 GAP_S = 0.02
 """The minimum interval between the starts of two syncs."""

@@ -16,7 +16,6 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from holdfast.api import ip_families
 from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
@@ -48,6 +47,7 @@ from holdfast.netproxy.routes.desired import host_route, internal_ip, pod_cidrs,
 from holdfast.netproxy.routes.peers import PeerRoutes
 from holdfast.netproxy.sources import addresses_of, unicast_addresses
 from holdfast.netproxy.wireguard.peers import MeshNode, encryption_of
+from holdfast.system.network import ip_families
 
 SERVICES = "services"
 ENDPOINT_SLICES = "endpointslices.discovery.k8s.io"

@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 
-from holdfast.api import ip_families
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.ip_families import canonical_address
-from holdfast.api.network_defaults import CLUSTER_DNS_IP, POD_CIDR, SERVICE_CIDR
+from holdfast.api.values.network_defaults import CLUSTER_DNS_IP, POD_CIDR, SERVICE_CIDR
 from holdfast.netproxy.forwarding import ProxySite, is_within
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import canonical_address
 
 _PREFIX_LENGTHS = {4: range(8, 31), 6: range(8, 127)}
 """The valid prefix lengths of a pod or Service range, by IP version."""

@@ -24,10 +24,10 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 import structlog
 
-from holdfast.api.ip_families import IpRange, family_of
 from holdfast.netproxy import subprocesses
 from holdfast.netproxy.filters import PortChanges
 from holdfast.netproxy.forwarding import PortProtocol, ServiceEndpoint, ServicePort, is_within
+from holdfast.system.network.ip_families import IpRange, family_of
 
 FORGET_MAX = 256
 """The most flows or endpoints that are deleted one by one.

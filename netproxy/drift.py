@@ -21,9 +21,6 @@ import threading
 from collections.abc import Awaitable, Callable, Collection
 from enum import StrEnum
 
-from holdfast.api.concurrency import wait_for_event
-from holdfast.api.netlink import notifications
-from holdfast.api.netlink.notifications import RoutingChange, RuleDeletion
 from holdfast.netproxy import subprocesses
 from holdfast.netproxy.iptables import rules as iptables
 from holdfast.netproxy.nftables.backend import TABLE_PREFIX
@@ -32,6 +29,9 @@ from holdfast.netproxy.policy import ruleset as policy
 from holdfast.netproxy.routes import kernel, sysctls
 from holdfast.netproxy.routes.paths import DEVICE, FEDERATION_DEVICE
 from holdfast.netproxy.wireguard import rules as wireguard
+from holdfast.system.netlink import notifications
+from holdfast.system.netlink.notifications import RoutingChange, RuleDeletion
+from holdfast.system.process.concurrency import wait_for_event
 
 
 class KernelPart(StrEnum):

@@ -20,14 +20,14 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import backend_weights, stable_addresses, topology
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.network_access import has_private_node_ports
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import parse_address
 
 if TYPE_CHECKING:
     from holdfast.netproxy.sources import AllowedSources

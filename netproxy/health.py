@@ -15,8 +15,8 @@ from collections.abc import Collection
 from http import HTTPStatus
 from typing import NamedTuple
 
-from holdfast.api import ip_families
 from holdfast.netproxy.forwarding import IPV4_ONLY
+from holdfast.system.network import ip_families
 
 EVERY_ADDRESS = "0.0.0.0"  # noqa: S104  # Listen on all addresses, like NodePorts.
 REQUEST_S = 5.0

@@ -9,12 +9,12 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.netproxy.config import NetproxyConfig, of_family
 from holdfast.netproxy.forwarding import ProxySite
 from holdfast.netproxy.routes.desired import internal_ip, pod_cidrs
 from holdfast.netproxy.sources import allowed_sources
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from holdfast.api.client import Client, Event, EventType, Reflector, watch_audit
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.objects.network_access import NETWORKS
 from holdfast.api.tls.connection import keep_connected
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, ProxyState, watched_resources
 from holdfast.netproxy.extensions import proxy_hooks
 from holdfast.netproxy.reconnection import ReconnectionDelay
+from holdfast.system.process.concurrency import wait_for_event
 
 CREDENTIALS_WAIT_S = 0.25
 """The polling interval for credentials before the node has joined."""

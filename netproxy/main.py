@@ -11,9 +11,8 @@ from functools import partial
 
 import structlog
 
-from holdfast.api import heap, machine_identity, ready
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.gc_scheduler import GcScheduler
+from holdfast.api.local import machine_identity
 from holdfast.netproxy import modes
 from holdfast.netproxy.agent import ProxyAgent
 from holdfast.netproxy.config import NetproxyConfig, ProxyMode, validate
@@ -22,6 +21,8 @@ from holdfast.netproxy.forwarding import Forwarding
 from holdfast.netproxy.policy.agent import remove_policies
 from holdfast.netproxy.routes import kernel, neighbours, sysctls, tunnel
 from holdfast.netproxy.wireguard import mesh
+from holdfast.system.process import heap, ready
+from holdfast.system.process.gc_scheduler import GcScheduler
 
 __all__ = ["NetproxyConfig", "cleanup", "missing", "run"]
 

@@ -10,13 +10,13 @@ from pathlib import Path
 
 from google.protobuf.message import DecodeError
 
-from holdfast.api import ip_families
-from holdfast.api.metrics import unix_socket
 from holdfast.api.rpc.v1.network_paths_pb2 import MeasuredPath, NodePaths, PathQuery
 from holdfast.netproxy.routes import probes
 from holdfast.netproxy.routes.paths import PeerPath, PodPath, port_of
 from holdfast.netproxy.routes.router import PROBE_INTERVAL_S, PodRouter
 from holdfast.netproxy.wireguard import device
+from holdfast.system.metrics import unix_socket
+from holdfast.system.network import ip_families
 
 PEERS_MAX = 128
 QUERY_BYTES_MAX = 64 << 10

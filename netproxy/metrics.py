@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sized
 from dataclasses import dataclass, field
 
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
-from holdfast.api.metrics.histogram import BucketCounts
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.system.metrics.histogram import BucketCounts
 
 _SYNC_DURATION = MetricFamily(
     "kubeproxy_sync_proxy_rules_duration_seconds", "Duration of updating the packet rules."

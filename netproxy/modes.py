@@ -14,7 +14,6 @@ from collections.abc import Collection, Iterable
 
 import structlog
 
-from holdfast.api import ip_families
 from holdfast.netproxy.config import NetproxyConfig, ProxyMode
 from holdfast.netproxy.filters import ApplyResult, FilterError, PortChanges
 from holdfast.netproxy.forwarding import IPV4_ONLY, Forwarding, ProxySite, ports_in
@@ -23,6 +22,7 @@ from holdfast.netproxy.iptables.kernel import KernelTool
 from holdfast.netproxy.nftables.backend import NftablesFilter
 from holdfast.netproxy.nftables.layout import IPV4, IPV6
 from holdfast.netproxy.nftables.library import LibNftables
+from holdfast.system.network import ip_families
 
 _NFT_FAMILIES = {ip_families.IPV4: IPV4, ip_families.IPV6: IPV6}
 

@@ -21,7 +21,7 @@ from collections import deque
 from collections.abc import Sequence
 from pathlib import Path
 
-from holdfast.api.concurrency import cancel_and_wait
+from holdfast.system.process.concurrency import cancel_and_wait
 
 RECONNECT_S = 1.0
 PROBLEMS_SHOWN_MAX = 3

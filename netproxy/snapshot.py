@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING
 import structlog
 from google.protobuf.message import DecodeError, Message
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.netproxy.cluster_state import watched_resources
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping

@@ -16,9 +16,10 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families, node_addresses
 from holdfast.api.objects.network_access import allowed_ranges, is_closed
 from holdfast.api.objects.node_network import OTHER_ADDRESSES_MAX, report_of
+from holdfast.api.values import node_addresses
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Sequence
 from subprocess import CompletedProcess
 
-from holdfast.api import _subprocesses
+from holdfast.system.process import subprocesses
 
 recent_pids: deque[int] = deque(maxlen=8)
 """The process IDs of the latest commands, which identify their changes in notifications."""
@@ -20,7 +20,7 @@ async def run(argv: Sequence[str], stdin: str = "") -> CompletedProcess[str]:
     """
     # uvloop would start a process for each directory on the PATH until one succeeds.
     program = shutil.which(argv[0]) or argv[0]
-    result = await _subprocesses.run_async(
+    result = await subprocesses.run_async(
         [program, *argv[1:]], stdin=stdin, on_start=recent_pids.append
     )
     return CompletedProcess(argv, result.returncode, result.stdout, result.stderr)

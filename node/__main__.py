@@ -16,13 +16,10 @@ from typing import Any
 import click
 import uvloop
 
-from holdfast.api import heap, host_ipv6, ip_families, logs, quantity
-from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
-from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
-from holdfast.api.log_retention import ArchiveBudget
-from holdfast.api.metrics import kubelet
-from holdfast.api.network_defaults import CLUSTER_DNS_IP
+from holdfast.api.log_files.log_retention import ArchiveBudget
+from holdfast.api.values import quantity
+from holdfast.api.values.network_defaults import CLUSTER_DNS_IP
 from holdfast.node import main
 from holdfast.node.addresses import AddressChangedError
 from holdfast.node.config import SHUTDOWN_GRACE_S, NodeConfig
@@ -33,6 +30,11 @@ from holdfast.node.nodestatus import NodeTaint
 from holdfast.node.uplink.session import ClonedMachineError
 from holdfast.runtime import endpoints
 from holdfast.runtime.hollow import HollowTimings
+from holdfast.system.metrics import kubelet
+from holdfast.system.network import host_ipv6, ip_families
+from holdfast.system.process import heap, logs
+from holdfast.system.process.concurrency import run_until_signal
+from holdfast.system.process.flags import PATH, SETTINGS, ProgramCommand
 
 DIRECTORY = Path("/var/lib/holdfast/node")
 CNI_HELP = (

@@ -14,11 +14,12 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import atomic_files, host_addresses, ip_families
-from holdfast.api.atomic_files import Durability
 from holdfast.api.client import Endpoint
 from holdfast.api.tls import credentials
 from holdfast.node import host
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
+from holdfast.system.network import host_addresses, ip_families
 
 INTERNAL_EVERY_S = 2.0
 EXTERNAL_EVERY_S = 30.0

@@ -18,12 +18,12 @@ from collections.abc import Container, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import _subprocesses
 from holdfast.node.specs import slices
 from holdfast.node.specs.limits import PERIOD_US, PodLimits
 from holdfast.runtime import traits
 from holdfast.runtime.leftovers import tasks
 from holdfast.runtime.shims import CLEANING_S
+from holdfast.system.process import subprocesses
 
 MOUNT = Path("/sys/fs/cgroup")
 DROP_INS = Path("/run/systemd/system.control")
@@ -318,7 +318,7 @@ def _tasks_max(limit: int) -> list[str]:
 
 def _systemctl(*arguments: str) -> None:
     """Run systemctl. Raises OSError with its error message."""
-    result = _subprocesses.run(["systemctl", *arguments])
+    result = subprocesses.run(["systemctl", *arguments])
     if result.returncode:
         raise OSError(f"systemctl {arguments[0]} failed: {result.stderr.strip()}")
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.node.machine.containers import StartCheckpoint
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import ORDINARY_MODE, Durability
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -1,7 +1,7 @@
 """What the agent does about clones: it records its machine, and on a clone it only reports.
 
-`api.machine_identity` recognizes them. A clone opens no session and renews no certificate, because
-either would displace the original.
+`api.local.machine_identity` recognizes them. A clone opens no session and renews no certificate,
+because either would displace the original.
 """
 
 from __future__ import annotations
@@ -12,13 +12,15 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import host_addresses, ip_families, machine_identity, ready
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
+from holdfast.api.local import machine_identity
 from holdfast.api.rpc.v1.sessions_pb2 import CloneReport, CloneReportReply
 from holdfast.api.tls import credentials
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.interface import LABEL_DATA, ContainerRuntimeError
+from holdfast.system.network import host_addresses, ip_families
+from holdfast.system.process import ready
 
 RECORD_EVERY_S = 30.0
 CALL_S = 10.0

@@ -6,15 +6,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from holdfast.api.log_retention import ArchiveBudget
-from holdfast.api.metrics import kubelet
-from holdfast.api.network_defaults import CLUSTER_DNS_IP
+from holdfast.api.log_files.log_retention import ArchiveBudget
+from holdfast.api.values.network_defaults import CLUSTER_DNS_IP
 from holdfast.node.eviction import thresholds
 from holdfast.node.images.gc_policy import ImageGcPolicy
 from holdfast.node.machine.backoff import CRASH_FIRST_S, CRASH_MAX_S
 from holdfast.node.nodestatus import NodeTaint
 from holdfast.runtime import endpoints
 from holdfast.runtime.hollow import HollowTimings
+from holdfast.system.metrics import kubelet
 
 SHUTDOWN_GRACE_S = 30
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from holdfast.api.core.v1.core_pb2 import Pod
-from holdfast.api.log_retention import ArchiveBudget
+from holdfast.api.log_files.log_retention import ArchiveBudget
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.csi.publisher import CsiPublisher
 from holdfast.node.csi.registry import CsiDriverRegistry

@@ -20,9 +20,7 @@ from collections.abc import Awaitable, Callable
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any
 
-from holdfast.api import ip_families
 from holdfast.api.client import Client
-from holdfast.api.concurrency import TaskSet
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.readiness import pod_finished
@@ -53,6 +51,8 @@ from holdfast.runtime.hollow import (
     simulated_run,
 )
 from holdfast.runtime.interface import ContainerRuntimeError, ContainerSpec, SandboxSpec
+from holdfast.system.network import ip_families
+from holdfast.system.process.concurrency import TaskSet
 
 FIRST_ADDRESS = 0x64400000  # 100.64.0.0, the shared address space of RFC 6598
 IPV6_BASE = IPv6Address("fd00:64::")

@@ -10,7 +10,6 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from holdfast.api import host_addresses
 from holdfast.api.objects.storage import fencing
 from holdfast.node.admission import NodeFeatures
 from holdfast.node.extensions import node_hooks
@@ -19,6 +18,7 @@ from holdfast.node.specs import node_allocatable
 from holdfast.node.specs.pod_dns import ClusterDns, host_dns
 from holdfast.runtime.interface import RuntimeCondition, RuntimeVersion
 from holdfast.runtime.runtime_config import RuntimeConfig
+from holdfast.system.network import host_addresses
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 RESOLV_CONFS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))

@@ -21,16 +21,16 @@ from typing import Any
 
 import structlog
 
-from holdfast.api import build_info, heap, ip_families, machine_identity, quantity, ready
+from holdfast.api import build_info
 from holdfast.api.client import Client, Endpoint, Event
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.endpoint import token_listener
-from holdfast.api.concurrency import cancel_and_wait, shield
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.gc_scheduler import GcScheduler
-from holdfast.api.machine_identity import MachineMatch
+from holdfast.api.local import machine_identity
+from holdfast.api.local.machine_identity import MachineMatch
 from holdfast.api.tls import bootstrap, credentials, tokens
 from holdfast.api.tls.assertion import Asserter
+from holdfast.api.values import quantity
 from holdfast.node import clones, host, teardown
 from holdfast.node.addresses import (
     ExternalIpDetector,
@@ -62,6 +62,10 @@ from holdfast.runtime import traits
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import install
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime, RuntimeVersion
+from holdfast.system.network import ip_families
+from holdfast.system.process import heap, ready
+from holdfast.system.process.concurrency import cancel_and_wait, shield
+from holdfast.system.process.gc_scheduler import GcScheduler
 
 NODES_PER_CONNECTION = 256
 HOLLOW_CAPACITY = {"cpu": "32", "memory": "128Gi", "ephemeral-storage": "100Gi", "pods": "250"}

@@ -15,10 +15,10 @@ import structlog
 
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.client.backoff import JitteredBackoff
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.sessions_pb2 import RefreshCredentials
 from holdfast.api.tls import bootstrap, certificates
+from holdfast.system.process.concurrency import wait_for_event
 
 CHECK_S = 10.0
 """How often the wall clock and the session are checked."""

@@ -9,14 +9,14 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from holdfast.api import host_ipv6
-from holdfast.api._subprocesses import output_of
 from holdfast.node.agent import cni, sandboxes
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.fencing import manager
 from holdfast.runtime import hostports
 from holdfast.runtime.interface import Runtime
 from holdfast.runtime.leftovers import containers
+from holdfast.system.network import host_ipv6
+from holdfast.system.process.subprocesses import output_of
 
 CONCURRENCY_MAX = 16
 

@@ -20,12 +20,13 @@ from socket import sethostname
 
 import click
 
-from holdfast.api import _subprocesses, host_ipv6
 from holdfast.runtime import containerd, hostports, shims
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.interface import ContainerRuntimeError
 from holdfast.runtime.leftovers import containers
 from holdfast.runtime.runtime_config import missing_cni_plugins
+from holdfast.system.network import host_ipv6
+from holdfast.system.process import subprocesses
 
 READY_TIMEOUT_S = 120.0
 """An emulated machine needs most of a minute to start containerd."""
@@ -157,7 +158,7 @@ def remove_host_ports() -> None:
 
 def _iptables(*argv: str, stdin: str = "") -> str:
     try:
-        result = _subprocesses.run(argv, stdin=stdin)
+        result = subprocesses.run(argv, stdin=stdin)
     except FileNotFoundError:
         click.echo(f"{argv[0]} was not found: install the iptables package", err=True)
         sys.exit(1)

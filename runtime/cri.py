@@ -22,8 +22,6 @@ from typing import Any, TypeVar, cast
 import grpc
 import grpc.aio
 
-from holdfast.api import ip_families
-from holdfast.api.concurrency import shield
 from holdfast.api.containerd.v1 import events_pb2, events_pb2_grpc
 from holdfast.api.cri.v1 import cri_pb2 as cri
 from holdfast.api.cri.v1 import cri_pb2_grpc
@@ -68,6 +66,8 @@ from holdfast.runtime.polling import EventPoller
 from holdfast.runtime.processes import NAMESPACE, TaskService
 from holdfast.runtime.runtime_config import RuntimeConfig
 from holdfast.runtime.specs import DnsRedirect
+from holdfast.system.network import ip_families
+from holdfast.system.process.concurrency import shield
 
 _Reply = TypeVar("_Reply")
 

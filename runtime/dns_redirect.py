@@ -11,9 +11,9 @@ import asyncio
 import subprocess
 from pathlib import Path
 
-from holdfast.api import _subprocesses
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
 from holdfast.runtime.specs import DnsRedirect
+from holdfast.system.process import subprocesses
 
 COMMAND_S = 10.0
 
@@ -29,7 +29,7 @@ async def redirect(namespace: Path, wanted: DnsRedirect) -> None:
 def _redirect(namespace: Path, wanted: DnsRedirect) -> None:
     def run(*argv: str, stdin: str = "") -> None:
         enter = ("nsenter", f"--net={namespace}", "--")
-        _subprocesses.output_of(*enter, *argv, stdin=stdin, timeout_s=COMMAND_S)
+        subprocesses.output_of(*enter, *argv, stdin=stdin, timeout_s=COMMAND_S)
 
     # A packet from a loopback address could leave only with route_localnet, which would open the
     # pod's loopback servers to its neighbors. This route gives it the pod's address instead.

@@ -11,7 +11,6 @@ import contextlib
 import socket
 from collections.abc import AsyncIterator
 
-from holdfast.api.concurrency import TaskSet
 from holdfast.runtime.hollow import HollowMachine
 from holdfast.runtime.interface import (
     Connection,
@@ -21,6 +20,7 @@ from holdfast.runtime.interface import (
     OutputStream,
     RuntimeErrorCode,
 )
+from holdfast.system.process.concurrency import TaskSet
 
 WAITING_MAX = 4
 """The most chunks of input that the simulated `cat` buffers."""

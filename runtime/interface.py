@@ -12,7 +12,6 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
 
-from holdfast.api.accounts import UserIds
 from holdfast.api.objects.probe_failures import ListeningSocket
 from holdfast.runtime.runtime_config import RuntimeConfig
 from holdfast.runtime.specs import (
@@ -28,6 +27,7 @@ from holdfast.runtime.specs import (
     PortMapping,
     SandboxSpec,
 )
+from holdfast.system.files.accounts import UserIds
 
 if TYPE_CHECKING:
     import socket

@@ -10,7 +10,6 @@ import asyncio
 import time
 from collections.abc import AsyncIterator
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.runtime.interface import (
     ContainerRuntimeError,
     ContainerState,
@@ -19,6 +18,7 @@ from holdfast.runtime.interface import (
     RuntimeEvent,
     RuntimeEventKind,
 )
+from holdfast.system.process.concurrency import wait_for_event
 
 INTERVAL_S = 1.0
 FIRST_INTERVAL_S = 0.1

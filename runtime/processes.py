@@ -28,8 +28,6 @@ from typing import Any, Protocol, TypeVar
 import grpc.aio
 from google.protobuf.any_pb2 import Any as AnyMessage
 
-from holdfast.api import file_descriptors
-from holdfast.api.concurrency import uninterrupted
 from holdfast.api.containerd.v1 import containers_pb2, containers_pb2_grpc, processes_pb2_grpc
 from holdfast.api.containerd.v1 import processes_pb2 as wire
 from holdfast.runtime.interface import (
@@ -38,6 +36,8 @@ from holdfast.runtime.interface import (
     OutputStream,
     RuntimeErrorCode,
 )
+from holdfast.system.process import file_descriptors
+from holdfast.system.process.concurrency import uninterrupted
 
 _Reply = TypeVar("_Reply")
 

@@ -14,12 +14,12 @@ from pathlib import Path
 
 import click
 
-from holdfast.api import logs
-from holdfast.api.concurrency import run_until_signal
 from holdfast.api.errors import ApiError
-from holdfast.api.flags import PATH, SETTINGS, ProgramCommand
 from holdfast.storaged import main
 from holdfast.storaged.commands import EngineError
+from holdfast.system.process import logs
+from holdfast.system.process.concurrency import run_until_signal
+from holdfast.system.process.flags import PATH, SETTINGS, ProgramCommand
 
 
 @click.command("storaged", cls=ProgramCommand, context_settings=SETTINGS)

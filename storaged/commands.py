@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from subprocess import TimeoutExpired
 
-from holdfast.api import mount_table
-from holdfast.api._subprocesses import OnInterruption, run_async
-from holdfast.api.phrases import truncate
+from holdfast.system.files import mount_table
+from holdfast.system.process.subprocesses import OnInterruption, run_async
+from holdfast.system.text.phrases import truncate
 
 TIMEOUT_S = 30.0
 MESSAGE_BYTES_MAX = 400

@@ -17,13 +17,12 @@ from typing import Any
 
 import structlog
 
-from holdfast.api import machine_identity, mount_table, ready, storage_files
 from holdfast.api.client import Client
-from holdfast.api.concurrency import cancel_and_wait, wait_for_event
-from holdfast.api.directory_lock import locked_by
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines.host import boot_id
 from holdfast.api.features.storagepool.pools import SERVICE
+from holdfast.api.local import machine_identity, storage_files
+from holdfast.api.local.directory_lock import locked_by
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment, VolumeKey, VolumeKeyRequest
 from holdfast.api.tls.connection import keep_connected
 from holdfast.storaged.clients import kernel
@@ -36,6 +35,9 @@ from holdfast.storaged.csi.staging import CLIENTS
 from holdfast.storaged.csi.subvolumes import SharedVolumes
 from holdfast.storaged.pool import addresses
 from holdfast.storaged.pool.member import PoolMember
+from holdfast.system.files import mount_table
+from holdfast.system.process import ready
+from holdfast.system.process.concurrency import cancel_and_wait, wait_for_event
 
 CALL_S = 4.0
 RETRY_S = 1.0

@@ -9,8 +9,8 @@ import fcntl
 import shutil
 from pathlib import Path
 
-from holdfast.api import apt, installed_programs, outside_programs
 from holdfast.api.errors import ApiError, Reason
+from holdfast.system.packages import apt, installed_programs, outside_programs
 
 _CLIENT = {"rbd": "ceph-common", "mkfs.ext4": "e2fsprogs", "mkfs.xfs": "xfsprogs"}
 _DISK = {"ceph-osd": "ceph-osd"}

@@ -20,8 +20,8 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api.backoff import backoff_s
 from holdfast.storaged.commands import environment, last_lines
+from holdfast.system.process.backoff import backoff_s
 
 LOG_BYTES_MAX = 4 << 20
 STOP_S = 10.0

@@ -27,8 +27,8 @@ from xdist.remote import Producer  # type: ignore[import-untyped]
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
 from holdfast import _process
-from holdfast.api import concurrency
 from holdfast.cli.cluster import privileges
+from holdfast.system.process import concurrency
 from tests import durations
 from tests.sampling import sample
 from tests.suites import ROOT, suites_of

@@ -59,7 +59,7 @@ GATE = (
         "release-histories",
         1,
         "100 generated histories of releases",
-        commands=("python -m tests.features.applications.model --seeds {seed}00..{seed}99",),
+        commands=("python -m tests.applications.histories --seeds {seed}00..{seed}99",),
     ),
     _short(
         "instructions",

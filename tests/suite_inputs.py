@@ -19,7 +19,6 @@ BY_FEATURE = {
     "backups": "data-protection drills replicated",
     "builtin_objects": "drills conformance",
     "changes": "observability",
-    "compose": "applications replicated stacks differential compose-e2e",
     "configuration": "applications deploys stacks",
     "dependencies": "applications stacks",
     "enrollment": "lifecycle ansible drills",
@@ -46,8 +45,8 @@ BY_FEATURE = {
 }
 """The other suites that test a feature. A feature that is not listed counts as part of the core."""
 _SUPPORT = ROOT / "tests/support"
-_PROGRAMS = {"gateway": "gateway", "storaged": "storagepool"}
-"""The programs that belong to one feature."""
+_PROGRAMS = {"applications": "applications", "gateway": "gateway", "storaged": "storagepool"}
+"""The top-level packages that belong to one feature."""
 _PAGES = {"docs/tutorial.md": "tutorial", "docs/guides/": "guides", "README.md": "emulated"}
 """The pages whose commands a suite runs."""
 _THROUGH = {"ansible": "tests/integration/ansible/playbooks.py", "bundle": "bundle/__init__.py"}

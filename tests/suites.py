@@ -194,8 +194,8 @@ SUITES = (
         40,
         "10,000 generated histories of releases against a model, and faults that it must find",
         commands=(
-            "python -m tests.features.applications.model --seeds 0..9999",
-            "python -m tests.features.applications.model.mutants",
+            "python -m tests.applications.histories --seeds 0..9999",
+            "python -m tests.applications.histories.mutants",
         ),
     ),
     LongSuite(

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from holdfast.api import names
 from holdfast.api.kinds.columns import cluster, pods, services, storage, workloads
 from holdfast.api.kinds.declaration import (
     READ_VERBS,
@@ -33,6 +32,7 @@ from holdfast.api.kinds.indexes import (
     node_name,
 )
 from holdfast.api.objects import rules
+from holdfast.api.values import names
 
 ORDER = 1
 """The position of these kinds in discovery documents. Lower numbers come first."""

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import names
 from holdfast.api.kinds.columns import cluster, security
 from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.objects import rules
+from holdfast.api.values import names
 
 ORDER = 4
 """The position of these kinds in discovery documents. Lower numbers come first."""

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import names
 from holdfast.api.kinds.columns import cluster, hpa, workloads
 from holdfast.api.kinds.declaration import (
     BuiltinKind,
@@ -22,6 +21,7 @@ from holdfast.api.kinds.declaration import (
 )
 from holdfast.api.kinds.indexes import CSI_SIDECARS
 from holdfast.api.objects import rules
+from holdfast.api.values import names
 
 ORDER = 2
 """The position of these kinds in discovery documents. Lower numbers come first."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 
-from holdfast.api.backoff import next_backoff_s
+from holdfast.system.process.backoff import next_backoff_s
 
 
 @dataclasses.dataclass(slots=True)

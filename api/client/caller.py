@@ -16,13 +16,14 @@ from typing import Any, Self
 import grpc
 from google.protobuf.message import Message
 
-from holdfast.api import concurrency, grpc_status
+from holdfast.api import grpc_status
 from holdfast.api.client import decoding
 from holdfast.api.client.channels import UNREACHABLE_S, Channels, explain
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.client.retry import RetryPolicy
 from holdfast.api.errors import ApiError, Reason, leader_addresses
 from holdfast.api.rpc.v1 import cluster_pb2
+from holdfast.system.process import concurrency
 
 CALL_TIMEOUT_S = 30.0
 LEARN_EVERY_S = 60.0

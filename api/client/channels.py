@@ -24,11 +24,11 @@ from typing import Any
 
 from holdfast.api.client import cluster_ids
 from holdfast.api.client.endpoint import Endpoint, in_preferred_order, is_external, token_listener
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport import failures, race, tls_contexts
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.link import PING_AFTER_S
+from holdfast.system.process.concurrency import cancel_and_wait
 
 UNREACHABLE_S = 0.5
 """How long a redirect to an address is ignored after that address has failed."""

@@ -12,9 +12,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache
 
-from holdfast.api import ip_families
-from holdfast.api.ip_families import IpRange
 from holdfast.api.transport.routes import DIRECT, ServerRoute
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import IpRange
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,8 +12,8 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.transport import race
+from holdfast.system.process.concurrency import cancel_and_wait
 
 CONNECTIONS_MAX = 400
 """The connection limit. Each connection uses two file descriptors, of 1,024 by default."""

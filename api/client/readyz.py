@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import ssl
 
-from holdfast.api import concurrency
 from holdfast.api.transport import tls_contexts
+from holdfast.system.process import concurrency
 
 _REQUEST = b"GET /readyz HTTP/1.1\r\nHost: kubernetes\r\nConnection: close\r\n\r\n"
 

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from holdfast.api.backoff import next_backoff_s
 from holdfast.api.client.endpoint import is_external
 from holdfast.api.errors import ApiError, Reason
+from holdfast.system.process.backoff import next_backoff_s
 
 PAUSE_FIRST_S = 0.02
 PAUSE_MAX_S = 0.25

@@ -20,8 +20,8 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
 from holdfast.api.codec.fields import Cardinality, FieldRules, JsonForm, fields_of
+from holdfast.api.codec.protowire import read_varint, tag_number, value_span
 from holdfast.api.codec.special_types import ZERO_QUANTITY
-from holdfast.api.protowire import read_varint, tag_number, value_span
 
 
 class NormalizationRule(NamedTuple):

@@ -5,8 +5,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from holdfast.api.codec.protowire import LENGTH, encode_varint, tag
 from holdfast.api.meta.v1 import meta_pb2 as meta
-from holdfast.api.protowire import LENGTH, encode_varint, tag
 
 _METADATA_TAG = encode_varint(1 << 3 | LENGTH)  # field 1 of every object
 (_RESOURCE_VERSION_TAG,) = tag(meta.ObjectMeta, "resourceVersion")

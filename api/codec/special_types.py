@@ -14,8 +14,8 @@ from typing import Any
 
 import orjson
 
-from holdfast.api import quantity, times
 from holdfast.api.meta.v1 import meta_pb2 as meta
+from holdfast.api.values import quantity, times
 
 INT32_MIN, INT32_MAX = -(2**31), 2**31 - 1
 STRING = 1  # the value of IntOrString.type for a string; 0 means an integer

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import re
 
-from holdfast.api import text_encoding
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.values import text_encoding
 
 DEPTH_MAX = 100  # nested lists and objects
 # A byte-order mark in column 0. One inside a YAML value would be indented, and is kept.

@@ -12,13 +12,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import orjson
 
-from holdfast.api import jsonpath, times
+from holdfast.api import jsonpath
 from holdfast.api.codec.encode import to_json
 from holdfast.api.crd.kind import CustomKind, ScalePaths
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds import cells, held_data
 from holdfast.api.kinds.kind import AGE, NAME, Column
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import times
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import codec, names
+from holdfast.api import codec
 from holdfast.api.crd.schemas import StructuralSchema
 from holdfast.api.errors import FIELD_ERRORS_MAX
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.objects import labels
 from holdfast.api.objects.field_errors import FieldErrors, child_path
+from holdfast.api.values import names
 
 
 def normalize_metadata(

@@ -19,8 +19,8 @@ from email.utils import parseaddr
 from typing import Any
 from urllib.parse import urlsplit
 
-from holdfast.api import names, times
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import names, times
+from holdfast.system.structures.sized_caches import sized_cache
 
 _HEX = "[0-9a-fA-F]"
 _SCALA_DURATION = re.compile(

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import codec, escapes
+from holdfast.api import codec
 from holdfast.api.describe import (
     autoscalers,
     configs,
@@ -28,6 +28,7 @@ from holdfast.api.describe import (
 from holdfast.api.describe.hooks import Page, describers
 from holdfast.api.describe.layout import DescribeBlock, Fields, Value
 from holdfast.api.describe.related import RelatedObjects
+from holdfast.system.text import escapes
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

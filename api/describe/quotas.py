@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from holdfast.api import quantity
 from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeBlock, DescribeTable, Fields
 from holdfast.api.describe.related import RelatedObjects
+from holdfast.api.values import quantity
 
 _LIMITS = (
     ("Min", "min"),

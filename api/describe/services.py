@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from holdfast.api import ip_families
 from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeBlock, DescribeTable, Fields, key_value_lines
 from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.kinds import cells
 from holdfast.api.objects import intorstring, load_balancer_pool, stable_addresses
 from holdfast.api.objects.conditions import condition
+from holdfast.system.network import ip_families
 
 SHOWN_MAX = 8
 """The most endpoints that are listed for one port."""

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from holdfast.api import escapes
 from holdfast.api.kinds import Kind
+from holdfast.system.text import escapes
 
 GAP = "   "
 

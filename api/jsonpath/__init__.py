@@ -21,7 +21,7 @@ from typing import Any
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.jsonpath import parser
 from holdfast.api.jsonpath.steps import PathError, Step, walk
-from holdfast.api.sized_caches import sized_cache
+from holdfast.system.structures.sized_caches import sized_cache
 
 NESTING_MAX = 16
 

@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from holdfast.api import names
 from holdfast.api.kinds.kind import Kind
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.errors import Cause

@@ -60,7 +60,7 @@ def resolve(config: Config, context: str | None, server: str = "", token: str = 
 
 def _discover(cluster: Mapping[str, Any], owner: str, origin: Path) -> str:
     """Return the gRPC address beside a REST server, once that has turned out to be Holdfast."""
-    from holdfast.api import downloads
+    from holdfast.system.network import downloads
 
     server, ca_pem = str(cluster.get("server") or ""), kubeconfig.read_ca(cluster, owner, origin)
     route, version = kubeconfig.read_route(cluster, owner, origin), io.BytesIO()

@@ -16,10 +16,10 @@ import orjson
 
 from holdfast.api import codec, kinds
 from holdfast.api.codec.projections import all_fields, projection
+from holdfast.api.codec.protowire import encode_varint, tag
 from holdfast.api.core.v1.core_pb2 import Pod, PodCondition, PodSpec, PodStatus
 from holdfast.api.managedfields import derived, owners
 from holdfast.api.meta.v1.meta_pb2 import ManagedFieldsEntry, ObjectMeta
-from holdfast.api.protowire import encode_varint, tag
 
 _OUTLINE = projection(
     Pod, {"metadata": {"uid": None, "managedFields": None}, "spec": {}, "status": {}}

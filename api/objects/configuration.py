@@ -20,11 +20,12 @@ from enum import StrEnum
 from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import names, phrases
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import records, reloader
 from holdfast.api.objects.pods.sources import CONFIG_MAPS, SECRETS, source_uses
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import names
+from holdfast.system.structures.sized_caches import sized_cache
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import PodTemplateSpec

@@ -14,7 +14,7 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import requests
-from holdfast.api.sized_caches import sized_cache
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

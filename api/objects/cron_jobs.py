@@ -9,8 +9,9 @@ import contextlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import codec, kinds, times
+from holdfast.api import codec, kinds
 from holdfast.api.objects import owners
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import CronJob

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from holdfast.api import kinds, names
+from holdfast.api import kinds
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import waiting
 from holdfast.api.messages import copy_of
@@ -28,7 +28,8 @@ from holdfast.api.objects import (
     rollouts,
     templates,
 )
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import names
+from holdfast.system.structures.sized_caches import sized_cache
 
 DEPENDS_ON = "holdfast.dev/depends-on"
 COMPLETED_EARLIER = "holdfast.dev/completed-before-restore"

@@ -12,7 +12,7 @@ import ipaddress
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.ip_families import parse_address
+from holdfast.system.network.ip_families import parse_address
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

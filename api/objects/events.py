@@ -12,8 +12,8 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import phrases
 from holdfast.api.core.v1 import core_pb2
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

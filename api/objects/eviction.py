@@ -15,7 +15,7 @@ from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, readiness
-from holdfast.api.phrases import format_count
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -22,8 +22,8 @@ from ipaddress import (
 )
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.objects.load_balancer_pool import NAMESPACE
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -115,7 +115,8 @@ class FieldErrors(list[Cause]):
     def rule(self, path: str, value: object, broken: str) -> None:
         """Report `value` as invalid if `broken` is not empty.
 
-        `broken` is the message of the violated rule, as the validators in `api.names` return it.
+        `broken` is the message of the violated rule, as the validators in `api.values.names` return
+        it.
         """
         if broken:
             self.invalid(path, value, broken)

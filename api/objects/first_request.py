@@ -15,9 +15,9 @@ import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import names
-from holdfast.api.ip_families import host_port
 from holdfast.api.objects import conditions
+from holdfast.api.values import names
+from holdfast.system.network.ip_families import host_port
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import configuration, records
 from holdfast.api.objects.configuration import SourceBinding, SourceKey
-from holdfast.api.sized_caches import sized_cache
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import ControllerRevision, ReplicaSet

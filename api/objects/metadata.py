@@ -10,10 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds, names
+from holdfast.api import kinds
 from holdfast.api.objects import labels
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.storage import fencing
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

@@ -15,9 +15,10 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network, summariz
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import names, node_addresses, selectors
+from holdfast.api import selectors
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.selectors.labels import Operator
+from holdfast.api.values import names, node_addresses
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
-from holdfast.api import ip_families
 from holdfast.api.objects.network_probes import FailedProbe, parse_failures
+from holdfast.system.network import ip_families
 
 WIREGUARD_PORT = 51871
 """The UDP port of WireGuard. The usual 51820 is left to a VPN on the same machine."""

@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from enum import StrEnum
 from ipaddress import IPv4Address, IPv6Address
 
-from holdfast.api import phrases
-from holdfast.api.ip_families import host_port, parse_address
+from holdfast.system.network.ip_families import host_port, parse_address
+from holdfast.system.text import phrases
 
 FIRST_REQUEST_LABEL = "First request"
 """The words with which an Event about a first request starts."""

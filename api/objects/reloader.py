@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.api.objects.pods.sources import CONFIG_MAPS, SECRETS
-from holdfast.api.sized_caches import sized_cache
+from holdfast.system.structures.sized_caches import sized_cache
 
 AUTO = "reloader.stakater.com/auto"
 SEARCH = "reloader.stakater.com/search"

@@ -14,8 +14,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from holdfast.api import quantity
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import quantity
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from fractions import Fraction

@@ -15,9 +15,9 @@ import re
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import times
 from holdfast.api.objects import conditions, records
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping

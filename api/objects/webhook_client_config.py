@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from urllib.parse import SplitResult, urlsplit
 
-from holdfast.api import names
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.admissionregistration.v1 import admissionregistration_pb2 as admission

@@ -18,7 +18,7 @@ from holdfast.api.kinds import Kind
 from holdfast.api.patches.concurrent_edits import ABSENT, ValueConflict, ValueVersions, merge_edit
 from holdfast.api.patches.schema import schema_of
 from holdfast.api.patches.three_way import three_way
-from holdfast.api.phrases import join_first
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject

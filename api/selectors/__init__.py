@@ -1,7 +1,7 @@
 """Label selectors and field selectors.
 
 `labels` evaluates label selectors, `grammar` parses their text form, and `fields` implements field
-selectors. The syntax of label keys and values is in `api.names`.
+selectors. The syntax of label keys and values is in `api.values.names`.
 
 Pure package: no I/O, clock or randomness.
 """

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.meta.v1 import meta_pb2 as meta
+from holdfast.api.values import names
 
 
 class Labels(Protocol):

@@ -13,13 +13,13 @@ from dataclasses import replace
 
 from google.protobuf.message import Message
 
-from holdfast.api import ip_families
 from holdfast.api.client.client import Client
 from holdfast.api.client.endpoint import Endpoint, in_preferred_order, is_external, token_listener
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2
 from holdfast.api.tls import assertion, certificates, keys
 from holdfast.api.tls.tokens import JoinTarget
+from holdfast.system.network import ip_families
 
 TIMEOUT_S = 15.0
 WELCOME_TIMEOUT_S = 3.0

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError, Reason
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -21,9 +21,9 @@ import re
 from dataclasses import dataclass
 from typing import NoReturn
 
-from holdfast.api import text_encoding
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.tls import certificates
+from holdfast.api.values import text_encoding
 
 PREFIX = "hf1"
 JOIN_PORT = 6445

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 
 import structlog
 
-from holdfast.api.concurrency import TaskSet
+from holdfast.system.process.concurrency import TaskSet
 
 ACCEPTS_MAX = 128
 """The most connections that one socket accepts in one iteration."""

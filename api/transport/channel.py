@@ -22,9 +22,6 @@ from typing import Any, Literal, Self
 
 import grpc
 
-from holdfast.api import concurrency
-from holdfast.api.backoff import next_backoff_s
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.transport import failures, metadata
 from holdfast.api.transport.clientcall import (
     BidirectionalCall,
@@ -43,6 +40,9 @@ from holdfast.api.transport.http2.events import DataReceived, HeadersReceived, S
 from holdfast.api.transport.link import PING_THIRD_PARTY_AFTER_S, PROBE_AFTER_S, Http2Link
 from holdfast.api.transport.messages import MessageError
 from holdfast.api.transport.routes import DIRECT, ServerRoute
+from holdfast.system.process import concurrency
+from holdfast.system.process.backoff import next_backoff_s
+from holdfast.system.process.concurrency import cancel_and_wait
 
 BACKOFF_FIRST_S = 0.05
 BACKOFF_MAX_S = 0.2

@@ -19,10 +19,10 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
-from holdfast.api import concurrency
 from holdfast.api.transport import race, tunnels
 from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.routes import DIRECT, ServerRoute
+from holdfast.system.process import concurrency
 
 CONNECT_TIMEOUT_S = 3.0
 """The timeout for TCP, TLS and SETTINGS. It must exceed a loaded server's handshake time."""

@@ -15,7 +15,6 @@ from asyncio import Future
 from collections.abc import Sequence
 from typing import Any, Protocol, cast
 
-from holdfast.api import concurrency
 from holdfast.api.transport import failures
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.http2.events import (
@@ -29,6 +28,7 @@ from holdfast.api.transport.http2.events import (
 )
 from holdfast.api.transport.http2.frames import Http2ErrorCode
 from holdfast.api.transport.stream import CallStream
+from holdfast.system.process import concurrency
 
 PREFACE_TIMEOUT_S = 10.0
 """How long a peer has to send its SETTINGS after the TLS handshake."""

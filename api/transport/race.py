@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
-from holdfast.api.concurrency import cancel_and_wait, wait_for_event
+from holdfast.system.process.concurrency import cancel_and_wait, wait_for_event
 
 HEAD_START_S = 0.3
 """The delay between attempts: longer than a handshake, but too short for a user to notice."""

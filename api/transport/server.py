@@ -19,7 +19,6 @@ from typing import Any, NamedTuple
 import grpc
 import structlog
 
-from holdfast.api import concurrency
 from holdfast.api.transport import metadata
 from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all
 from holdfast.api.transport.handshakes import HandshakeQueue
@@ -34,6 +33,7 @@ from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.messages import MessageError
 from holdfast.api.transport.pacing import CallPacer
 from holdfast.api.transport.servercall import ServerCall
+from holdfast.system.process import concurrency
 
 HANDSHAKE_TIMEOUT_S = 10.0
 BACKLOG = 4096

@@ -14,19 +14,19 @@ from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import selectors
+from holdfast.api.advice.recovery_steps import shell_line
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.kinds.table import declarations
 from holdfast.api.networking.v1.networking_pb2 import NetworkPolicy
 from holdfast.api.objects import baseline_policies, owners, port_grants, readiness
 from holdfast.api.objects.network_policy import INGRESS
 from holdfast.api.objects.template_namespaces import TEMPLATES_FOR
-from holdfast.api.phrases import join_first
 from holdfast.api.podsecurity.checks import evaluate
 from holdfast.api.podsecurity.levels import BASELINE, PREFIX, PRIVILEGED, PodSecurityLevel
 from holdfast.api.podsecurity.violations import PodUnderCheck
-from holdfast.api.recovery_steps import shell_line
 from holdfast.api.users import HOME
 from holdfast.api.users.bindings import Binding, describe_roles, subjects_of
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Namespace

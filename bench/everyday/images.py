@@ -20,7 +20,7 @@ from pathlib import Path
 from bench.everyday.lab import Lab
 from bench.everyday.table import Row, Sample
 from holdfast.api.features.images import oci
-from holdfast.api.package_files import own_architecture
+from holdfast.system.packages.package_files import own_architecture
 from tests.support.busybox import static_busybox
 from tests.support.cluster import HOLDFAST
 from tests.support.waiting import until

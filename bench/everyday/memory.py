@@ -12,8 +12,8 @@ import psutil
 from bench.everyday.lab import Lab
 from bench.everyday.table import Row, Sample
 from bench.idle import unshared_bytes
-from holdfast.api import heap
 from holdfast.runtime._pid_namespaces import is_nested
+from holdfast.system.process import heap
 
 MEMORY = Row("memory", "dockerd, containerd and shims", 1.75, unit="MB")
 ROWS = (MEMORY,)

@@ -24,7 +24,6 @@ import uvloop
 
 from bench.members import service, tls
 from holdfast.api import identity
-from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.api.tls import certificates
 from holdfast.api.transport.server import GrpcServer
 from holdfast.control.main import SWITCH_INTERVAL_S
@@ -32,6 +31,7 @@ from holdfast.control.raft.wire.transport import GrpcRaftTransport
 from holdfast.control.store.etcd.engine import EtcdEngine
 from holdfast.control.store.etcd.target import parse
 from holdfast.control.store.raft_engine import RaftEngine, RaftEngineOptions
+from holdfast.system.process.gc_scheduler import GcScheduler
 
 GROUP = "group.json"
 

@@ -20,7 +20,7 @@ from bench import results
 from bench.peers import control_planes, large_objects, rows
 from bench.peers.rows import COMPARISONS, ROWS, Samples, Sizes
 from bench.programs import enter_new_network_namespace, run_ip
-from holdfast.api.outside_programs import INSTALL_COMMAND
+from holdfast.system.packages.outside_programs import INSTALL_COMMAND
 
 SYSTEMS = {"holdfast": control_planes.holdfast, "kubernetes": control_planes.kubernetes}
 

@@ -12,7 +12,8 @@ import ipaddress
 import orjson
 
 from bench.load import varied_pod
-from holdfast.api import codec, times
+from holdfast.api import codec
+from holdfast.api.values import times
 
 REPLICAS = 50
 """How many pods have the same spec and labels."""

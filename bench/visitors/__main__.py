@@ -22,7 +22,7 @@ from bench.visitors import browsers
 from bench.visitors.application import PHOTO
 from bench.visitors.costs import VISITS, cpu_times_s, measure_visit
 from bench.visitors.proxies import SiteProxy, running_proxies
-from holdfast.api.outside_programs import INSTALL_COMMAND
+from holdfast.system.packages.outside_programs import INSTALL_COMMAND
 
 _STREAMS = ("websockets", "event_streams")
 _IDLE_S = 3.0

@@ -17,10 +17,10 @@ from bench.gateway import INGRESSES, NAMESPACE, SLICES, GatewayRig, running_gate
 from bench.gateway_clients import WAIT_S, wait_for
 from bench.gateway_servers import BACKEND_PORT, BACKENDS, NGINX_PORT, running
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.applications.compiler import CompileFacts, compile_application
-from holdfast.api.features.compose.description import SiteFlags, describe_site
-from holdfast.api.features.compose.manifests import manifest_of
 from holdfast.api.features.gateway.gateway import CLASS_NAME, INGRESS_SERVICE, SETTINGS_NAMESPACE
+from holdfast.applications.commands.compose.manifests import manifest_of
+from holdfast.applications.compiler import CompileFacts, compile_application
+from holdfast.applications.compose.description import SiteFlags, describe_site
 
 HOST = "shop.test"
 _CADDY_PORT = 8085

@@ -2,7 +2,7 @@
 
 It installs /usr/bin/holdfast, and a release in /usr/lib/holdfast that runs from any directory:
 
-    manifest.json       see `holdfast.api.package_files`
+    manifest.json       see `holdfast.system.packages.package_files`
     bin/holdfast        the command line
     bin/python3         a link to `python3`, whose directory Python takes as its prefix
     python3._pth        the module search path; it also makes Python ignore its environment

@@ -9,7 +9,7 @@ import click
 from bundle import ROOT, BundleError
 from bundle.package import assembly, deb
 from bundle.target import PROCESSORS
-from holdfast.api import package_files
+from holdfast.system.packages import package_files
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})

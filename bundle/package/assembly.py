@@ -12,8 +12,9 @@ from bundle import ROOT, BundleError
 from bundle.package import bytecode, deb, haproxy, layers, source
 from bundle.package.commands import run, say
 from bundle.target import PROCESSORS
-from holdfast.api import installed_programs, package_files, release
-from holdfast.api.package_files import ReleaseManifest
+from holdfast.api import release
+from holdfast.system.packages import installed_programs, package_files
+from holdfast.system.packages.package_files import ReleaseManifest
 
 _BLOCK_BYTES = 4096
 

@@ -11,9 +11,10 @@ from pathlib import Path
 from bundle import ROOT
 from bundle.package import linkage
 from bundle.package.commands import run, say
-from holdfast.api import atomic_files, outside_programs, package_files
-from holdfast.api.outside_programs import OutsideProgram
-from holdfast.api.package_files import ReleaseManifest
+from holdfast.system.files import atomic_files
+from holdfast.system.packages import outside_programs, package_files
+from holdfast.system.packages.outside_programs import OutsideProgram
+from holdfast.system.packages.package_files import ReleaseManifest
 
 _MAINTAINER = "The Holdfast maintainers <maintainers@holdfast.invalid>"
 _DESCRIPTION = """\

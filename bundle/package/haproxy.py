@@ -22,7 +22,8 @@ from pathlib import Path
 from bundle import BundleError
 from bundle.package import mirrors
 from bundle.package.commands import run
-from holdfast.api import atomic_files, installed_programs
+from holdfast.system.files import atomic_files
+from holdfast.system.packages import installed_programs
 
 DISTRIBUTION = "trixie"
 LAUNCHER = f"{installed_programs.SHIPPED_DIRECTORY}/haproxy"

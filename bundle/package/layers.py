@@ -19,8 +19,8 @@ from pathlib import Path
 from bundle import ROOT, BundleError, target
 from bundle.package import haproxy, linkage, mirrors
 from bundle.package.commands import run, say
-from holdfast.api import installed_programs
-from holdfast.api.outside_programs import HAPROXY, PROGRAMS
+from holdfast.system.packages import installed_programs
+from holdfast.system.packages.outside_programs import HAPROXY, PROGRAMS
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "holdfast", "package")
 LAYERS_MAX = 3

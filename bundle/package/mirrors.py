@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bundle import BundleError, debs, target
 from bundle.package.commands import run, say
-from holdfast.api import package_files
+from holdfast.system.packages import package_files
 
 DISTRIBUTION = "bookworm"
 _TEMPLATE = "usr/share/python-apt/templates/Debian.info"

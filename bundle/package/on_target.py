@@ -12,7 +12,7 @@ import sys
 
 from bundle import ROOT, BundleError, archive
 from bundle.package import assembly, deb
-from holdfast.api import package_files
+from holdfast.system.packages import package_files
 
 
 def main() -> None:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from holdfast.api.recovery_steps import RecoveryStep
+from holdfast.api.advice.recovery_steps import RecoveryStep
 
 Fact = TypeVar("Fact")
 SHOWN_MAX = 5

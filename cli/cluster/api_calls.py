@@ -14,14 +14,15 @@ from pathlib import Path
 
 import uvloop
 
-from holdfast.api import kubeconfig, logs
-from holdfast.api.concurrency import wait_for_event
+from holdfast.api import kubeconfig
 from holdfast.api.core.v1 import core_pb2
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import conditions
 from holdfast.cli.cluster import control_plane
 from holdfast.cli.cluster import settings as settings_module
 from holdfast.cli.cluster.settings import LocalClusterSettings
+from holdfast.system.process import logs
+from holdfast.system.process.concurrency import wait_for_event
 
 NODES_WAIT_S = 0.25
 """How long `node_changes` waits for a change, and so how long it can delay another request."""

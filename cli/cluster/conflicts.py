@@ -16,11 +16,11 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from pathlib import Path
 
-from holdfast.api import ip_families
 from holdfast.api.objects import network_probes
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.plan import BRIDGE
 from holdfast.cli.cluster.settings import LocalClusterSettings
+from holdfast.system.network import ip_families
 
 OUR_ROUTES = "72"
 """The protocol number of netproxy's routes.

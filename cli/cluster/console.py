@@ -11,8 +11,8 @@ from collections.abc import Sequence
 
 import click
 
-from holdfast.api import phrases
-from holdfast.api.podstop import StopProgress
+from holdfast.api.local.podstop import StopProgress
+from holdfast.system.text import phrases
 
 PODS_NAMED_MAX = 5
 REMIND_EVERY_S = 5.0

@@ -10,11 +10,11 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Any
 
-from holdfast.api import host_ipv6
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import processes
 from holdfast.cli.cluster.conflicts import HostInterface, HostRoute, HostState, NodeProcess
 from holdfast.cli.cluster.settings import PORTS_MAX, LocalClusterSettings
+from holdfast.system.network import host_ipv6
 
 
 async def inspect_host(settings: LocalClusterSettings) -> HostState:

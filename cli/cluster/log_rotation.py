@@ -11,8 +11,8 @@ import contextlib
 import os
 from pathlib import Path
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 INTERVAL_S = 10.0
 

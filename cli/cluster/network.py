@@ -15,8 +15,8 @@ from __future__ import annotations
 import ipaddress
 from typing import NamedTuple
 
-from holdfast.api import ip_families
 from holdfast.cli.cluster.settings import LocalClusterSettings
+from holdfast.system.network import ip_families
 
 LAN = "10.89.0"
 """The first three octets of the /24 that the bridge and the nodes share."""

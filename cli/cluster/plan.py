@@ -13,12 +13,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.api import api_workers, ip_families
-from holdfast.api.backoff import backoff_s
-from holdfast.api.metrics import kubelet
+from holdfast.api.local import api_workers
 from holdfast.cli.cluster import network
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.program_table import CONTROL, NODE, PROGRAMS, RUNTIME, MachineRole, ProgramSpec
+from holdfast.system.metrics import kubelet
+from holdfast.system.network import ip_families
+from holdfast.system.process.backoff import backoff_s
 
 RESTART_DELAY_MIN_S = 0.1
 RESTART_DELAY_MAX_S = 5.0

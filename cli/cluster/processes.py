@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
-from holdfast.api._subprocesses import OnInterruption, run_async
 from holdfast.cli import program_table
 from holdfast.cli.program_table import PROGRAMS, MachineRole
 from holdfast.runtime import _pid_namespaces
+from holdfast.system.process.subprocesses import OnInterruption, run_async
 
 NODE_PROGRAMS = program_table.names_with_role(MachineRole.NODE)
 CONTROL = program_table.CONTROL.name

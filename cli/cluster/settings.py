@@ -13,11 +13,11 @@ from pathlib import Path
 
 import click
 
-from holdfast.api import ip_families
-from holdfast.api.api_workers import AUTO
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.metrics import kubelet
-from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
+from holdfast.api.local.api_workers import AUTO
+from holdfast.api.values.network_defaults import POD_CIDR, SERVICE_CIDR
+from holdfast.system.metrics import kubelet
+from holdfast.system.network import ip_families
 
 DATA_DIR = Path("/var/lib/holdfast")
 NODES_MAX = 50  # Each node runs its own containerd.

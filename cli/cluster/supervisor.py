@@ -21,14 +21,16 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import inotify, proxy_variables, ready
-from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import log_rotation, plan, startup_timeout
 from holdfast.cli.cluster.plan import ProcessSpec
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.program_table import CONTROL, RUNTIME
 from holdfast.cli.programs import program_argv, program_environment
+from holdfast.system.files import inotify
+from holdfast.system.network import proxy_variables
+from holdfast.system.process import ready
+from holdfast.system.process.concurrency import shield
 
 LOG_BYTES_MAX = 10 << 20
 STOP_TIMEOUT_S = 10.0

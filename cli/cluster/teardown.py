@@ -15,9 +15,8 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-from holdfast.api import gateway_files, host_ipv6, podstop, storage_files
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.mount_table import _mounts_below
+from holdfast.api.local import gateway_files, podstop, storage_files
 from holdfast.cli.cluster import conflicts, host_state, network, plan
 from holdfast.cli.cluster.console import StopReporter, print_line
 from holdfast.cli.cluster.plan import BRIDGE, ProcessSpec
@@ -27,6 +26,8 @@ from holdfast.cli.cluster.stop_order import StopSequence, all_waves
 from holdfast.cli.cluster.supervisor import ProcessSupervisor, command
 from holdfast.cli.program_table import GATEWAY, NODE, RUNTIME, STORAGED
 from holdfast.cli.programs import module_argv
+from holdfast.system.files.mount_table import _mounts_below
+from holdfast.system.network import host_ipv6
 
 CGROUPS = Path("/sys/fs/cgroup")
 POLL_S = 0.1

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import quantity
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.rules.hpa import REQUEST_RATE_METRIC
+from holdfast.api.values import quantity
 from holdfast.cli import creation, session, shared_flags
 from holdfast.cli.input import targets
 from holdfast.cli.output import write_results

@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import names, phrases
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.values import names
 from holdfast.cli import session
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from holdfast.api import login_links
+from holdfast.api.users import login_links
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option

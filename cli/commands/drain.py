@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import drain, phrases
+from holdfast.api import drain
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import kept_pods
 from holdfast.cli import completers, confirmation, session
@@ -21,6 +21,7 @@ from holdfast.cli.input import node_args
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -19,12 +19,12 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
-from holdfast.api import concurrency
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import failures, programs, progress, session
 from holdfast.cli.extensions import ExtensibleGroup
 from holdfast.cli.session import ClusterTarget
 from holdfast.runtime import endpoints
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -15,14 +15,14 @@ from typing import Any
 
 import click
 
-from holdfast.api import api_workers
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.metrics import kubelet
-from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
+from holdfast.api.local import api_workers
+from holdfast.api.values.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.cli import programs
 from holdfast.cli.cluster import privileges
 from holdfast.cli.cluster import settings as settings_module
 from holdfast.cli.cluster.settings import LocalClusterSettings
+from holdfast.system.metrics import kubelet
 
 
 @click.command("up")

@@ -405,7 +405,7 @@ def _paths(filename: str, recursive: bool) -> list[Path]:
 
 
 def _download(url: str) -> bytes:
-    from holdfast.api import downloads
+    from holdfast.system.network import downloads
 
     file = io.BytesIO()
     try:

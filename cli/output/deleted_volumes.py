@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.objects.storage import claims, deleted
-from holdfast.api.phrases import list_first
+from holdfast.system.text.phrases import list_first
 
 if TYPE_CHECKING:
     from holdfast.api.bulk.deletions import DeleteTarget

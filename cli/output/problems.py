@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import grpc
 
 from holdfast.api import grpc_status
+from holdfast.api.advice.recovery_steps import repair_step
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.recovery_steps import repair_step
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.api.rpc.v1 import overview_pb2_grpc
 from holdfast.cli.output.diagnosis import sanitize_line

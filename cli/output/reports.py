@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import escapes, kinds
+from holdfast.api import kinds
 from holdfast.cli.output import printer
+from holdfast.system.text import escapes
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

@@ -11,8 +11,9 @@ from collections.abc import Callable, Sequence
 from fractions import Fraction
 from typing import Any, TypeVar
 
-from holdfast.api import jsonpath, quantity
+from holdfast.api import jsonpath
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.values import quantity
 
 T = TypeVar("T")
 Key = tuple[int, Fraction | float, str]

@@ -13,7 +13,7 @@ from typing import Any, TextIO, cast
 
 import click
 
-from holdfast.api import escapes
+from holdfast.system.text import escapes
 
 
 class _EscapingStream:

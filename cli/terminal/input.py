@@ -9,8 +9,8 @@ import signal
 import sys
 from collections.abc import AsyncIterator
 
-from holdfast.api import file_descriptors
 from holdfast.api.rpc.v1 import sessions_pb2
+from holdfast.system.process import file_descriptors
 
 READ_BYTES = 32 << 10
 

@@ -16,10 +16,10 @@ import tty
 from collections.abc import AsyncIterator, Iterator
 from typing import IO, Any
 
-from holdfast.api import escapes
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.cli.terminal.screen import TerminalModeTracker
+from holdfast.system.text import escapes
 
 _INCOMPLETE = re.compile(
     rb"(\r|\x1b(\[[0-9;]{0,64})?|[\xc2-\xdf]|[\xe0-\xef][\x80-\xbf]?|[\xf0-\xf4][\x80-\xbf]{0,2})\Z"

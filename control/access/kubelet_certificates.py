@@ -13,12 +13,12 @@ import ssl
 from collections.abc import Callable
 from typing import NamedTuple
 
-from holdfast.api import node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig import REST_PORT
 from holdfast.api.tls import keys
 from holdfast.api.transport import tls_contexts
+from holdfast.api.values import node_addresses
 from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
 from holdfast.control.cache import Cache
 from holdfast.control.timeslice import Slices

@@ -20,13 +20,13 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Unpack
 
-from holdfast.api import multimaps
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.control.access.attributes import AuthorizerCache
 from holdfast.control.access.authorization import AttributeArguments, authorize
 from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheEntry

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api.sized_caches import sized_cache
 from holdfast.control import cel
 from holdfast.control.admission import authorizer
 from holdfast.control.cel.functions.library import CelLibrary, traversal_cost
 from holdfast.control.cel.types import BOOL, DYN, STRING, CelType, list_of, map_of, object_of
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.admissionregistration.v1 import admissionregistration_pb2 as api

@@ -12,10 +12,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from fractions import Fraction
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import quantity
 from holdfast.api.objects import requests
 from holdfast.api.objects.pods import defaults
 from holdfast.api.objects.rules.limit_ranges import CLAIM, CONTAINER, POD
+from holdfast.api.values import quantity
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

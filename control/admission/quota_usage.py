@@ -13,12 +13,12 @@ from collections.abc import Collection, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import quantity
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness, requests
 from holdfast.api.objects.pods.resources import QUOTA_PREFIX, is_extended
 from holdfast.api.objects.quotas import names
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import quantity
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

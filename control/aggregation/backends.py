@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 
 from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIServiceSpec
-from holdfast.api.http.connection import HttpRequest
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.control.aggregation import frontproxy
 from holdfast.control.aggregation.frontproxy import FrontProxy
@@ -13,6 +12,7 @@ from holdfast.control.cache import Cache
 from holdfast.control.webhooks import resolver
 from holdfast.control.webhooks.connections import BackendTls
 from holdfast.control.webhooks.pool import BackendResponse, ConnectionPool, PortDialer
+from holdfast.system.http.connection import HttpRequest
 
 _AGGREGATOR = Identity("system:kube-aggregator", (ADMINS,))
 _JSON = "application/json"

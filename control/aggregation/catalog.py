@@ -16,7 +16,6 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService, APIServiceSpec
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.objects.rules.apiservices import RESOURCE
 from holdfast.control import apiservice_status
 from holdfast.control.aggregation import discovery_parser
@@ -25,6 +24,7 @@ from holdfast.control.cache import Cache, CacheUpdate
 from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.webhooks import connections
 from holdfast.control.webhooks.resolver import NoEndpointError
+from holdfast.system.process.concurrency import wait_for_event
 
 CHECK_S = 30.0
 TIMEOUT_S = 5.0

@@ -13,7 +13,6 @@ from typing import Any
 import structlog
 
 from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.core.v1.core_pb2 import Namespace
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import for_controller
@@ -27,6 +26,7 @@ from holdfast.control.cache import Cache, CacheEntry
 from holdfast.control.informer import subscribed
 from holdfast.control.registry import Intent, Registry
 from holdfast.control.taskgroup import run_together
+from holdfast.system.process.concurrency import wait_for_event
 
 RETRY_S = 1.0
 """The delay after a rejected write, and between passes over namespaces that are not empty yet."""

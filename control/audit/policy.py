@@ -12,9 +12,10 @@ from enum import IntEnum, StrEnum
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from holdfast.api import codec, names
+from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
+from holdfast.api.values import names
 
 Tree = Mapping[str, Any]
 """A parsed YAML mapping."""

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from holdfast.api.codec import with_revision
-from holdfast.api.protowire import encode_varint, tag
+from holdfast.api.codec.protowire import encode_varint, tag
 from holdfast.api.rpc.v1 import resources_pb2 as rpc
 from holdfast.control.cache.entries import CacheEventType
 from holdfast.control.store.commands import Change, Key

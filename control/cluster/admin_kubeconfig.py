@@ -9,13 +9,15 @@ from functools import partial
 
 import structlog
 
-from holdfast.api import atomic_files, ip_families, kubeconfig
-from holdfast.api.concurrency import wait_for_event
+from holdfast.api import kubeconfig
 from holdfast.api.errors import ApiError
 from holdfast.api.tls import certificates
 from holdfast.control.access.ca import ADMIN, CertificateAuthority, RenewalWindow
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.config import ControlConfig
+from holdfast.system.files import atomic_files
+from holdfast.system.network import ip_families
+from holdfast.system.process.concurrency import wait_for_event
 
 CHECK_S = 10.0
 _SKEW_MS = 1000

@@ -16,14 +16,15 @@ from collections.abc import Awaitable, Callable, Iterable
 
 import structlog
 
-from holdfast.api import ip_families, names
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import for_controller
+from holdfast.api.values import names
 from holdfast.control.cache import Cache
 from holdfast.control.config import REST_PORT_OFFSET
 from holdfast.control.registry import Intent, IntentVerb, Registry
+from holdfast.system.network import ip_families
+from holdfast.system.process.concurrency import wait_for_event
 
 SLICES = "endpointslices.discovery.k8s.io"
 SERVICE = "kubernetes"

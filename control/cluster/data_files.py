@@ -9,14 +9,15 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import atomic_files, ip_families
-from holdfast.api.atomic_files import Durability
-from holdfast.api.recovery_files import DAMAGE_NOTE, PEER_HINTS, PEER_HINTS_MAX
+from holdfast.api.local.recovery_files import DAMAGE_NOTE, PEER_HINTS, PEER_HINTS_MAX
 from holdfast.control.access.ca import CERTIFICATE, CertificateAuthority, save_ca
 from holdfast.control.cluster import marker
 from holdfast.control.manager import Component
 from holdfast.control.store import directory
 from holdfast.control.store.engine import CorruptStoreError, FatalStoreError
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
+from holdfast.system.network import ip_families
 
 CHECK_S = 10.0
 _CURE = (

@@ -12,9 +12,9 @@ from dataclasses import replace
 
 import structlog
 
-from holdfast.api import host_addresses, ip_families
-from holdfast.api.host_addresses import DETECTION_MARKER
 from holdfast.control.config import ControlConfig
+from holdfast.system.network import host_addresses, ip_families
+from holdfast.system.network.host_addresses import DETECTION_MARKER
 
 ATTEMPTS = 3
 RETRY_S = 0.5

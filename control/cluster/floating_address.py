@@ -18,8 +18,8 @@ from typing import NamedTuple
 import structlog
 from pyroute2 import IPRoute, NetlinkError
 
-from holdfast.api.concurrency import shield
 from holdfast.api.transport import arp
+from holdfast.system.process.concurrency import shield
 
 RENEW_S = 1.0
 LIFETIME_S = 4

@@ -20,17 +20,18 @@ from typing import NamedTuple
 import orjson
 import structlog
 
-from holdfast.api import build_info, ip_families
+from holdfast.api import build_info
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.endpoint import is_external
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.host_addresses import DETECTION_MARKER
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
 from holdfast.api.tls import certificates, keys, tokens
 from holdfast.api.tls.credentials import write_private
 from holdfast.control.access.ca import save_ca
 from holdfast.control.config import ControlConfig
+from holdfast.system.network import ip_families
+from holdfast.system.network.host_addresses import DETECTION_MARKER
 
 FILE = "joining.json"
 """Holds the new member ID in the data directory until joining is complete."""

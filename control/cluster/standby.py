@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.concurrency import cancel_and_wait
+from holdfast.system.process.concurrency import cancel_and_wait
 
 if TYPE_CHECKING:
     from random import Random

@@ -15,10 +15,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
-from holdfast.api import cron, kinds
+from holdfast.api import kinds
 from holdfast.api.batch.v1 import batch_pb2 as batch
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import cron_jobs, events, owners, readiness
+from holdfast.api.values import cron
 from holdfast.control.controllers.ownership import OrphanIndex, PodOwner, controller_keys
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -35,7 +36,7 @@ from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
 
 if TYPE_CHECKING:
-    from holdfast.api.event_correlator import RecordedEvent
+    from holdfast.api.objects.event_correlator import RecordedEvent
     from holdfast.control.cache import CacheEntry, CacheUpdate
 
 RESOURCE = "cronjobs.batch"

@@ -21,12 +21,12 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds, multimaps
+from holdfast.api import kinds
 from holdfast.api.errors import ApiError
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds import CUSTOM, is_custom
 from holdfast.api.messages import remove_where
 from holdfast.api.objects import events
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.cache.served_kinds import by_kind, by_resource
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -40,6 +40,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.updates import remove_finalizer
 from holdfast.control.registry.intents import Intent, IntentVerb, Propagation
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

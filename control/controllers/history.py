@@ -12,11 +12,12 @@ import json
 from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import codec, names, selectors
+from holdfast.api import codec, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import configuration, owners, templates
+from holdfast.api.values import names
 from holdfast.control.controllers.ownership import OrphanIndex, find_adopters
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,

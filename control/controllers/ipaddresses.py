@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.objects import dns_service, stable_addresses
 from holdfast.api.objects.rules.addresses import ADDRESSES, ALLOCATOR, MANAGED_BY, is_managed
@@ -26,6 +25,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.addresses.services import DNS_OWNER, SERVICE_IPS
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheUpdate

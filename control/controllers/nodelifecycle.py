@@ -22,10 +22,10 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, readiness, taints, unreachable
 from holdfast.api.objects.conditions import BY_TAINT, remove_conditions
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.storage import csi
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers import tainteviction

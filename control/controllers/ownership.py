@@ -14,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import kinds, multimaps, selectors
+from holdfast.api import kinds, selectors
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import remove_where
 from holdfast.api.objects import events, owners
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers.reconcile import (
     WRITES_MAX,
     ClusterView,
@@ -27,6 +27,7 @@ from holdfast.control.controllers.reconcile import (
     WriteAction,
 )
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

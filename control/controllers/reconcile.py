@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, runtime_checkable
 
 if TYPE_CHECKING:
-    from holdfast.api.event_correlator import RecordedEvent
     from holdfast.api.identity import Identity
+    from holdfast.api.objects.event_correlator import RecordedEvent
     from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
     from holdfast.control.cache import CacheEntry, CacheUpdate
     from holdfast.control.controllers.background import BackgroundCall

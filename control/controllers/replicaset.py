@@ -17,7 +17,6 @@ from typing import NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
-from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import completion, events, labels, last_good, readiness
@@ -38,6 +37,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.updates import status_writes
+from holdfast.system.process.backoff import backoff_s
 
 RESOURCE = "replicasets.apps"
 HOLD_S = 0.5

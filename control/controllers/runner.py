@@ -24,8 +24,8 @@ import structlog
 
 from holdfast.api import identity, kinds
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import template_namespaces
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers import background
 from holdfast.control.controllers.failures import ControllerFailures
 from holdfast.control.controllers.reconcile import (

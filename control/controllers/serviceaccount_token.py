@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 import holdfast.control.access.trust as trust
-from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.rules.configs import ACCOUNT_NAME_ANNOTATION, SERVICE_ACCOUNT_TOKEN
 from holdfast.control.controllers.reconcile import (
@@ -26,6 +25,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.updates import key_of
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate

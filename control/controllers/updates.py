@@ -12,8 +12,8 @@ from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import conditions, events
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers.reconcile import NOTHING, Decision, ReconcileKey, WriteAction
 from holdfast.control.registry.intents import Intent
 

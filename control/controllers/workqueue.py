@@ -16,9 +16,9 @@ import heapq
 from collections import OrderedDict
 from enum import StrEnum
 
-from holdfast.api.backoff import backoff_s
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.control.controllers.reconcile import ReconcileKey
+from holdfast.system.metrics.histogram import BucketCounts
+from holdfast.system.process.backoff import backoff_s
 
 BACKOFF_BASE_S = 0.01
 BACKOFF_MAX_S = 30.0

@@ -6,7 +6,6 @@ import asyncio
 from typing import Any
 
 from holdfast.api import codec
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.describe import pages, related
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
@@ -17,6 +16,7 @@ from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 from holdfast.control.offload import run_offloaded
+from holdfast.system.process.concurrency import wait_for_event
 
 INTERVAL_S = 0.2
 """The shortest time between two updates."""

@@ -10,10 +10,10 @@ import re
 from bisect import bisect_left, insort
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import times
 from holdfast.api.kinds.kind import AGE
-from holdfast.api.searches import RowSearch
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.selectors.searches import RowSearch
+from holdfast.api.values import times
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -12,8 +12,8 @@ import orjson
 
 from holdfast.api import build_info
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.login_links import CREATE_LOGIN
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
+from holdfast.api.users.login_links import CREATE_LOGIN
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.authentication import bearer_token, is_session
 from holdfast.control.access.dashboard_sessions import DashboardSessions

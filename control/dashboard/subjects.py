@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from holdfast.api.certificates.v1.certificates_pb2 import CertificateSigningRequest
     from holdfast.api.core.v1.core_pb2 import ServiceAccount
     from holdfast.api.rbac.v1.rbac_pb2 import ClusterRoleBinding, RoleBinding
-    from holdfast.api.searches import RowSearch
+    from holdfast.api.selectors.searches import RowSearch
 
 GRANTS_MAX = 20
 """The most roles that are sent for one subject."""

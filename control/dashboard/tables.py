@@ -11,7 +11,6 @@ import contextlib
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.rpc.v1 import resources_pb2
@@ -27,6 +26,7 @@ from holdfast.control.timeslice import Slices
 from holdfast.control.verbs.flowcontrol import costs
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.selection import RequestSelection
+from holdfast.system.process.concurrency import wait_for_event
 
 WINDOW_ROWS_MAX = 200
 CELL_CHARACTERS_MAX = 512

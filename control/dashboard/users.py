@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import asdict
 from typing import Any
 
-from holdfast.api import codec, kubeconfig, login_links, names, users
+from holdfast.api import codec, kubeconfig, users
 from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
 from holdfast.api.client import Endpoint
 from holdfast.api.errors import Reason
@@ -19,10 +19,11 @@ from holdfast.api.identity import ADMINS
 from holdfast.api.objects.rbac_subjects import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES
 from holdfast.api.rbac.v1.rbac_pb2 import ClusterRole
 from holdfast.api.rpc.v1 import cluster_pb2, dashboard_pb2
-from holdfast.api.searches import RowSearch
-from holdfast.api.users import bindings, operations
+from holdfast.api.selectors.searches import RowSearch
+from holdfast.api.users import bindings, login_links, operations
 from holdfast.api.users.bindings import ACCOUNT, GROUP, SUBJECT_KINDS, USER, SubjectKey
 from holdfast.api.users.operations import ACCOUNTS
+from holdfast.api.values import names
 from holdfast.control.access import authorize, revocations
 from holdfast.control.access.rbac.defaults import BOOTSTRAPPING
 from holdfast.control.dashboard.fields import JsonFields

@@ -6,8 +6,8 @@ needs no branch for earlier ones. `store.formats` has the row that holds the clu
 - `old_stores` decides whether a store below `release.OLDEST_FORMAT` may be opened.
 - `objects` raises the format, and runs the migrations of objects on the leader.
 - `schema` migrates each member's SQLite tables.
-- `applications` turns the sites and Compose projects into the Applications of format 13.
 - `pod_templates` removes the defaults that format 1 stored in workloads.
+- `holdfast.applications.controller.migration` makes the Applications of format 13.
 
 Two old records need no migration, because the code for the present ones reads them too: Secrets
 that format 2 stored in plain text (`store.encryption.rotation`), and the ACME accounts of single

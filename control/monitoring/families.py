@@ -9,7 +9,7 @@ from typing import Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.metrics_core import Metric
 
-from holdfast.api.metrics.histogram import BucketCounts
+from holdfast.system.metrics.histogram import BucketCounts
 
 LabelValues = Any
 """A tuple of strings, with one for each label name."""

@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from holdfast.api.protowire import LENGTH, encode_varint
+from holdfast.api.codec.protowire import LENGTH, encode_varint
 
 Tree = dict[str, Any]
 _METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "patch": 8}

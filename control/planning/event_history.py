@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from holdfast.api.event_correlator import COMBINED
+from holdfast.api.objects.event_correlator import COMBINED
 from holdfast.control.cache.indexes import INVOLVED
 
 if TYPE_CHECKING:

@@ -13,11 +13,11 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import imports
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
 from holdfast.control.planning import drains, rebalancing
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, Permits, permit_all
+from holdfast.system.process import imports
 
 if TYPE_CHECKING:
     import numpy as np

@@ -13,7 +13,6 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.event_correlator import REPEAT_S_MAX
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import (
     application_helpers,
@@ -24,6 +23,7 @@ from holdfast.api.objects import (
     taints,
     terminations,
 )
+from holdfast.api.objects.event_correlator import REPEAT_S_MAX
 from holdfast.control.planning import event_history
 from holdfast.control.planning.diagnosis.result import HealthProblem, reason_code
 

@@ -17,7 +17,7 @@ from typing import Any
 
 import structlog
 
-from holdfast.api import ip_families, release
+from holdfast.api import release
 from holdfast.api.core.v1 import core_pb2
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import for_controller
@@ -40,6 +40,7 @@ from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.registry.registry import Registry
 from holdfast.control.registry.strategies.classes import PRIORITIES
 from holdfast.control.registry.strategies.namespaces import PROTECTED
+from holdfast.system.network import ip_families
 
 IDENTITY = for_controller("bootstrap")
 STORAGE_CLASS = "standard"

@@ -18,14 +18,15 @@ import holdfast.control.registry.strategies as strategies
 import holdfast.control.registry.strategies.limit_ranges as limit_ranges
 import holdfast.control.registry.strategies.service_accounts as service_accounts
 import holdfast.control.registry.templates as templates
-from holdfast.api import codec, names
+from holdfast.api import codec
+from holdfast.api.codec.protowire import first_field_end
 from holdfast.api.core.v1 import core_pb2
 from holdfast.api.errors import ApiError, Reason, invalid, not_found
 from holdfast.api.kinds import Kind
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.metadata import validate as validate_metadata
 from holdfast.api.objects.pods import runtime_options, security
-from holdfast.api.protowire import first_field_end
+from holdfast.api.values import names
 from holdfast.control.registry.drafts import Draft, RequestContext, serialize
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.reference_warnings import WriteWarner

@@ -16,11 +16,11 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from holdfast.api import times
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import cost, readiness, taints
 from holdfast.api.objects.storage import csi
+from holdfast.api.values import times
 from holdfast.control.access.node_certificates import all_revoked_at, has_joined_since
 from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.store.commands import ANY, Key, StoreWrite

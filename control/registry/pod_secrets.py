@@ -14,8 +14,8 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import first_request
-from holdfast.api.redaction import REDACTED, VALUE_BYTES_MAX, Redactor, redact_credentials
 from holdfast.control.access.references import secret_names
+from holdfast.system.text.redaction import REDACTED, VALUE_BYTES_MAX, Redactor, redact_credentials
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -9,7 +9,6 @@ from collections.abc import Collection, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.objects import (
     external_ips,
     host_ports,
@@ -19,6 +18,7 @@ from holdfast.api.objects import (
 )
 from holdfast.api.objects.port_grants import HostPortKey
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Namespace, PodSpec, Service

@@ -19,8 +19,8 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import ObjectView
 from holdfast.api.objects import owners, references
 from holdfast.api.objects.references import COMPARED_MAX, ObjectDependency
-from holdfast.api.sized_caches import sized_cache
 from holdfast.control.access.authorization import decide
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

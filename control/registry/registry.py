@@ -20,10 +20,8 @@ from dataclasses import replace
 
 from holdfast.api.errors import ApiError, Reason, conflict
 from holdfast.api.identity import Identity
-from holdfast.api.ip_families import IPV4
 from holdfast.api.kinds import is_custom
 from holdfast.api.objects.quotas.names import QUOTAS
-from holdfast.api.side_work import log_failure
 from holdfast.control.cache import Cache, CacheEntry
 from holdfast.control.registry import batch_preparation, batches, outcomes, plugins
 from holdfast.control.registry.addresses.ranges import AddressRanges
@@ -60,6 +58,8 @@ from holdfast.control.store.commands import (
 )
 from holdfast.control.store.engine import READ_BYTES, Engine
 from holdfast.control.timeslice import SLICE_S
+from holdfast.system.network.ip_families import IPV4
+from holdfast.system.process.side_work import log_failure
 
 __all__ = ["CREATED_ONCE", "SLICE_S", "Registry"]
 

@@ -10,9 +10,9 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api import kinds
+from holdfast.api.codec.protowire import first_field_end
 from holdfast.api.core.v1 import core_pb2
 from holdfast.api.objects import dependencies
-from holdfast.api.protowire import first_field_end
 from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.registry.metadata import generate_name

@@ -18,10 +18,10 @@ from google.protobuf.message import DecodeError, Message
 
 from holdfast.api import codec
 from holdfast.api.codec.objects import name_in
+from holdfast.api.codec.protowire import encode_varint, tag
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.meta.v1 import meta_pb2
-from holdfast.api.protowire import encode_varint, tag
 from holdfast.control.rest import negotiation
 from holdfast.control.rest.negotiation import MediaEncoding
 

@@ -18,12 +18,12 @@ from google.protobuf.message import Message
 
 from holdfast.api import codec
 from holdfast.api.codec.indentation import indent_json
+from holdfast.api.codec.protowire import LENGTH, encode_varint
 from holdfast.api.crd import objects as crd_objects
 from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import Kind
 from holdfast.api.managedfields import derived, pods
 from holdfast.api.meta.v1 import meta_pb2
-from holdfast.api.protowire import LENGTH, encode_varint
 from holdfast.control.rest.bodies import envelope_prefix
 from holdfast.control.rest.negotiation import MediaEncoding
 

@@ -14,7 +14,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.sized_caches import sized_cache
+from holdfast.system.structures.sized_caches import sized_cache
 
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 _META = "meta.k8s.io"

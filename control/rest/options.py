@@ -10,10 +10,10 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import times
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.rpc.v1 import resources_pb2 as wire
+from holdfast.api.values import times
 from holdfast.control.registry.metadata import MANAGER_CHARACTERS_MAX
 from holdfast.control.rest import bodies, paths
 from holdfast.control.rest.bodies import FieldValidation

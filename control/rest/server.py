@@ -19,12 +19,11 @@ from urllib.parse import parse_qs, unquote
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from holdfast.api import traceparent
-from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all, serve_socket
 from holdfast.api.transport.bulk_writes import BulkWriter
 from holdfast.api.transport.handshakes import HandshakeQueue
+from holdfast.api.values import traceparent
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.access.long_running import AccessMonitor, MonitoredRequest
 from holdfast.control.access.request_credentials import RequestCredentials, canonical_authorization
@@ -39,6 +38,7 @@ from holdfast.control.rest.messages import RestRequest, RestResponse, UpgradeRes
 from holdfast.control.rest.request_meter import RestRequestMeter
 from holdfast.control.trace_context import continue_trace
 from holdfast.control.verbs.errors import to_api_error
+from holdfast.system.process.concurrency import TaskSet
 
 BACKLOG = 4096
 """The listen backlog. The kernel drops or resets connections beyond it."""

@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 import structlog
 
-from holdfast.api import ip_families, release
+from holdfast.api import release
 from holdfast.api.client.endpoint import nat_obstacle
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.release import Release
@@ -23,6 +23,7 @@ from holdfast.control.access.join_tokens import JoinTokens
 from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.rpc.members import ControlMembership, addresses
 from holdfast.control.store.replicated.members import RaftMember
+from holdfast.system.network import ip_families
 
 MEMBERS_MAX = 9
 """The limit of control nodes, including learners. More would slow writes without adding safety."""

@@ -10,8 +10,8 @@ from google.protobuf.message import Message
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import MEMBERS, Identity, federation_member_name
-from holdfast.api.login_links import SESSION_S_MAX
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
+from holdfast.api.users.login_links import SESSION_S_MAX
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.authentication import bearer_token
 from holdfast.control.access.dashboard_sessions import CertifiedUser, DashboardSessions

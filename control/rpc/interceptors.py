@@ -15,11 +15,12 @@ from typing import Any, NoReturn, TypeVar
 import grpc
 from google.protobuf.message import DecodeError, Message
 
-from holdfast.api import grpc_status, traceparent
+from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.tls.assertion import METADATA_KEY
 from holdfast.api.transport.servercall import ServerCall
+from holdfast.api.values import traceparent
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.impersonation import PREFIX
 from holdfast.control.access.long_running import AccessMonitor

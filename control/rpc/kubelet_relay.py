@@ -22,8 +22,6 @@ import h11
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
-from holdfast.api.metrics import exposition, kubelet
-from holdfast.api.metrics.kubelet import CHUNK_BYTES_MAX
 from holdfast.api.rpc.v1.node_metrics_pb2 import RelayedBytes
 from holdfast.api.rpc.v1.sessions_pb2 import NodeMetricsRequest
 from holdfast.control.access.kubelet_certificates import KubeletCertificates, KubeletEndpoint
@@ -36,6 +34,8 @@ from holdfast.control.verbs import node_metrics
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.verbs import RequireLeader
+from holdfast.system.metrics import exposition, kubelet
+from holdfast.system.metrics.kubelet import CHUNK_BYTES_MAX
 
 NAME = "holdfast.api.rpc.v1.KubeletRelay"
 FIRST_REQUEST_S = 15.0

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from holdfast.api import kinds, names
+from holdfast.api import kinds
 from holdfast.api.client.needed_images import NAMES_MAX, SERVICE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.sessions_pb2 import ImageNames
+from holdfast.api.values import names
 from holdfast.control.registry.image_references import RESOURCES, images_of
 from holdfast.control.rpc.interceptors import Authenticate, leader_only, unary
 from holdfast.control.timeslice import Slices

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1 import overview_pb2 as wire
@@ -29,6 +28,7 @@ from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.rpc.interceptors import Authenticate, streaming_handler
 from holdfast.control.rpc.planning import permits_of
 from holdfast.control.verbs.flowcontrol.costs import SEATS_MAX
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

@@ -15,7 +15,6 @@ from typing import Any
 
 import grpc
 
-from holdfast.api import imports
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
 from holdfast.api.identity import Identity
@@ -29,6 +28,7 @@ from holdfast.control.rpc.interceptors import Authenticate, flow_controlled, lea
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.flowcontrol.costs import SEATS_MAX
 from holdfast.control.verbs.verbs import RequireLeader, always_leader
+from holdfast.system.process import imports
 
 NAME = "holdfast.api.rpc.v1.Planning"
 WRITES_MAX = 1000

@@ -14,7 +14,6 @@ from typing import cast
 
 import grpc
 
-from holdfast.api import ip_families
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
 from holdfast.api.identity import Identity
@@ -26,6 +25,7 @@ from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.streams import CancellableStream, StreamBroker
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.verbs import RequireLeader, always_leader
+from holdfast.system.network import ip_families
 
 NAME = "holdfast.api.rpc.v1.Sessions"
 

@@ -12,13 +12,13 @@ import structlog
 
 from holdfast.api import identity, kinds
 from holdfast.api.errors import ApiError
-from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.metrics.histogram import BucketCounts, doubling_bounds
 from holdfast.api.objects import events
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.pods.defaults import SCHEDULER
-from holdfast.api.quantity import QuantityError
+from holdfast.api.values.quantity import QuantityError
 from holdfast.control.informer import Informer
 from holdfast.control.scheduler.scheduler import RESOURCES, Scheduler, SchedulerStep
+from holdfast.system.metrics.histogram import BucketCounts, doubling_bounds
 
 if TYPE_CHECKING:
     import numpy as np

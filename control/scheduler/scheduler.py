@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.metrics.histogram import BucketCounts, doubling_bounds
 from holdfast.api.objects import events, owners, readiness
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.api.objects.storage.claims import CLAIMS
@@ -44,6 +43,7 @@ from holdfast.control.scheduler.retries import (
     UnschedulableRetrier,
 )
 from holdfast.control.scheduler.shapes import PodShape, was_changed
+from holdfast.system.metrics.histogram import BucketCounts, doubling_bounds
 
 if TYPE_CHECKING:
     import numpy as np

@@ -13,10 +13,10 @@ from collections import OrderedDict
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import requests, taints
 from holdfast.api.objects.storage import claims, inline_volumes
+from holdfast.api.values import names
 from holdfast.control.scheduler import affinity_terms
 from holdfast.control.scheduler.affinity_terms import PodTraits
 

@@ -24,13 +24,13 @@ from typing import TYPE_CHECKING, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from holdfast.api import multimaps
 from holdfast.api.objects.requests import CPU, MEMORY, PODS, STORAGE
 from holdfast.control.scheduler.affinity_index import AffinityIndex, NamespaceLabels
 from holdfast.control.scheduler.affinity_terms import NO_TRAITS, PodTraits
 from holdfast.control.scheduler.columns import NO_NODE, LabelColumns, NodeClasses
 from holdfast.control.scheduler.preemption.priorities import PriorityUsage
 from holdfast.control.scheduler.shapes import ClaimKey, PodShape, SchedulerHostPort, allocatable
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

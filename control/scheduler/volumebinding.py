@@ -18,13 +18,14 @@ from enum import Enum
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from holdfast.api import multimaps, quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects.storage import claims, colocation, csi, csi_migration, matching
 from holdfast.api.objects.storage.claims import holding_move
+from holdfast.api.values import quantity
 from holdfast.control.cache.indexes import CLAIM, FREE
 from holdfast.control.registry.intents import Intent
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.meta.v1 import meta_pb2 as meta

@@ -1,8 +1,9 @@
 """Keeps a clone of a node's machine from taking its session, and lists the clones that exist.
 
-Most clones recognize themselves (`api.machine_identity`), and only report. The leader calls any
-other machine a clone only on proof: the node's open session answers a request that was sent after
-the newcomer's Hello arrived. A heartbeat would prove nothing, because it may predate a reboot.
+Most clones recognize themselves (`api.local.machine_identity`), and only report. The leader calls
+any other machine a clone only on proof: the node's open session answers a request that was sent
+after the newcomer's Hello arrived. A heartbeat would prove nothing, because it may predate a
+reboot.
 """
 
 from __future__ import annotations

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from holdfast.api import multimaps
 from holdfast.api.rpc.v1 import usage_pb2 as wire
+from holdfast.system.structures import multimaps
 
 INTERVAL_MS = 2000
 NODES_PER_INTERVAL = 500

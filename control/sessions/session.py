@@ -21,7 +21,6 @@ from typing import Any, Protocol
 
 import structlog
 
-from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.usage_pb2 import Follow, NodeUsage
@@ -31,6 +30,7 @@ from holdfast.control.sessions.pod_metrics import (
     PodMetricsObserver,
     ignore_report,
 )
+from holdfast.system.process.concurrency import TaskSet
 
 HELLO_TIMEOUT_S = 10.0
 ACK_EVERY = 4

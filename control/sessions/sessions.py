@@ -22,8 +22,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
-from holdfast.api import ip_families
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.identity import NODE_PREFIX, Identity
 from holdfast.api.objects import network_policy, readiness
@@ -52,6 +50,8 @@ from holdfast.control.sessions.session import (
 )
 from holdfast.control.sessions.write_gate import NodeWriteGate
 from holdfast.control.taskgroup import run_together
+from holdfast.system.network import ip_families
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache

@@ -13,13 +13,13 @@ from collections.abc import Callable
 from typing import Protocol
 
 from holdfast.api import grpc_status as errors
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.sessions.session import DuplexStream, read_first
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.tickets import LIFETIME_S, TICKET_BYTES, StreamTickets
+from holdfast.system.process.concurrency import wait_for_event
 
 FRAME_BYTES_MAX = 64 << 10
 BREAK_KNOWN_S = 0.05

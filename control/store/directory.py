@@ -14,7 +14,6 @@ import shutil
 import sqlite3
 from typing import TYPE_CHECKING
 
-from holdfast.api import atomic_files
 from holdfast.control.store import formats, image
 from holdfast.control.store.engine import (
     CorruptStoreError,
@@ -22,6 +21,7 @@ from holdfast.control.store.engine import (
     FatalStoreError,
     StoreError,
 )
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     from collections.abc import Callable

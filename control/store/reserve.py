@@ -12,7 +12,7 @@ import os
 import shutil
 from pathlib import Path
 
-from holdfast.api import atomic_files
+from holdfast.system.files import atomic_files
 
 FILE = "reserve"
 BYTES = 32 << 20

@@ -13,8 +13,8 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from holdfast.api import codec
+from holdfast.api.codec.protowire import MalformedWireError, checked_field
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.protowire import MalformedWireError, checked_field
 
 DEPTH_MAX = 100
 

@@ -14,12 +14,12 @@ import asyncio
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.control.audit import recording
 from holdfast.control.registry import Intent, IntentVerb, Registry, WriteResult
 from holdfast.control.trace_context import caller_trace
+from holdfast.system.process.concurrency import TaskSet
 
 GATHER_WRITES_MIN = 4
 """With fewer concurrent writes than this, a commit never waits for more."""

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.metrics.histogram import BucketCounts
+from holdfast.system.metrics.histogram import BucketCounts
 
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind

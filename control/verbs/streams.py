@@ -15,7 +15,6 @@ from typing import Any
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import MEMBERS, Identity
-from holdfast.api.metrics import kubelet
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.access import authorize
 from holdfast.control.access.authorization import decide
@@ -29,6 +28,7 @@ from holdfast.control.sessions.streams import DialBackStream, StreamBroker
 from holdfast.control.verbs import exec_overrides
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import RequireLeader, always_leader
+from holdfast.system.metrics import kubelet
 
 _STREAM_TYPES: dict[type, tuple[str, str, str]] = {
     wire.LogsRequest: ("get", "log", "logs"),

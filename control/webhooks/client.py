@@ -6,14 +6,14 @@ import asyncio
 from typing import Any
 from weakref import WeakValueDictionary
 
-from holdfast.api import ip_families
-from holdfast.api.http.connection import HttpRequest
 from holdfast.control.cache import Cache
 from holdfast.control.registry.admission.transport import WebhookCallError
 from holdfast.control.webhooks import connections, resolver
 from holdfast.control.webhooks.connections import BackendTls
 from holdfast.control.webhooks.pool import ConnectionPool, PortDialer
 from holdfast.control.webhooks.resolver import BackendEndpoint, RandomChoice, WebhookAddress
+from holdfast.system.http.connection import HttpRequest
+from holdfast.system.network import ip_families
 
 CALLS_MAX = 100
 """Concurrent calls to one endpoint. Further calls wait, which counts towards their timeout."""

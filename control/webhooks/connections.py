@@ -1,7 +1,8 @@
 """Open HTTP connections to webhooks, extension API servers and pods.
 
 A connection goes either directly to an address or through a tunnel to a pod's port. This module
-adds the tunnel, the TLS settings and Kubernetes-style error messages to the client in `api.http`.
+adds the tunnel, the TLS settings and Kubernetes-style error messages to the client in
+`system.http`.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from typing import NamedTuple, Protocol
 import h11
 
 from holdfast.api.errors import ApiError
-from holdfast.api.http.connection import HttpConnection
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.transport import failures, tls_contexts
 from holdfast.control.registry.admission.transport import WebhookCallError
 from holdfast.control.sessions.streams import FRAME_BYTES_MAX
 from holdfast.control.webhooks.resolver import BackendEndpoint
+from holdfast.system.http.connection import HttpConnection
 
 REPLY_BYTES_MAX = 16 << 20
 TLS_CONTEXTS_MAX = 256

@@ -12,7 +12,6 @@ from functools import partial
 from typing import Any, Protocol
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.http.connection import HttpRequest, ResponseHead
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.cache import Cache
 from holdfast.control.registry.admission.transport import WebhookCallError
@@ -23,6 +22,7 @@ from holdfast.control.webhooks.connections import (
     BrokenConnectionError,
 )
 from holdfast.control.webhooks.resolver import BackendEndpoint
+from holdfast.system.http.connection import HttpRequest, ResponseHead
 
 DIRECT_S = 1.0
 """The time limit for connecting directly to a pod whose node agent is not connected."""

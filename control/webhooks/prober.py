@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.apiextensions.v1 import apiextensions_pb2 as extensions
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.control.cache import served_kinds
 from holdfast.control.registry.admission.history import (
@@ -24,6 +23,7 @@ from holdfast.control.registry.admission.history import (
     webhook_id,
 )
 from holdfast.control.registry.admission.webhooks import MUTATING, VALIDATING
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.api.admissionregistration.v1.admissionregistration_pb2 import WebhookClientConfig

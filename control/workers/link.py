@@ -19,11 +19,11 @@ import socket
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar, cast
 
-from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError
-from holdfast.api.file_descriptors import wait_writable
 from holdfast.control.store.engine import StoreError, UnknownOutcomeError
 from holdfast.control.verbs.errors import to_api_error
+from holdfast.system.process.concurrency import shield
+from holdfast.system.process.file_descriptors import wait_writable
 
 NOTE_BYTES_MAX = 160 << 10
 """The limit on a socket's note. The largest certificate that TLS accepts fits."""

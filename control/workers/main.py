@@ -16,7 +16,6 @@ from typing import Any, NoReturn
 
 from holdfast.api.errors import not_leader
 from holdfast.api.feature_table import import_part
-from holdfast.api.gc_scheduler import GcScheduler
 from holdfast.api.tls import keys
 from holdfast.control.access import Authenticator, RequestCredentials, trust
 from holdfast.control.access.authentication import CACHE_SIZE
@@ -52,6 +51,7 @@ from holdfast.control.workers.messages import ControlNodeState, WorkerSettings
 from holdfast.control.workers.relay import relay
 from holdfast.control.workers.replica import ReplicaEngine
 from holdfast.control.workers.verbs import WorkerAuditBackend, WorkerRegistry, WorkerVerbs
+from holdfast.system.process.gc_scheduler import GcScheduler
 
 _RELAYED: Any = None
 """Stands for the dependencies of the REST handler that only relayed requests use."""

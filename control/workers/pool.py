@@ -24,14 +24,14 @@ from typing import TYPE_CHECKING, cast
 
 import structlog
 
-from holdfast.api.backoff import backoff_s
-from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.control.monitoring.families import counter, gauge
 from holdfast.control.store.replicated import members
 from holdfast.control.workers.feed import ReplicaFeed
 from holdfast.control.workers.link import SocketChannel, WorkerLink
 from holdfast.control.workers.messages import ControlNodeState, WorkerSettings
 from holdfast.control.workers.services import WorkerDependencies, WorkerServices
+from holdfast.system.process.backoff import backoff_s
+from holdfast.system.process.concurrency import cancel_and_wait, wait_for_event
 
 if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric

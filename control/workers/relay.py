@@ -18,7 +18,6 @@ from functools import partial
 
 from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError
 from holdfast.control.access.request_credentials import RequestCredentials
 from holdfast.control.rest.http.connections import ServerConnection
@@ -26,6 +25,7 @@ from holdfast.control.rest.http.parser import IncomingRequest
 from holdfast.control.rest.http.upgrades import READ_BYTES, RawSocket
 from holdfast.control.rest.watch import WATCH_S_MAX
 from holdfast.control.workers.link import SocketChannel
+from holdfast.system.process.concurrency import cancel_and_wait
 
 STALL_S = WATCH_S_MAX
 """A client that reads nothing of a response for this long is disconnected."""

@@ -12,7 +12,6 @@ from contextvars import ContextVar
 from sys import intern
 from typing import NamedTuple
 
-from holdfast.api.concurrency import shield
 from holdfast.api.identity import Identity
 from holdfast.control.cache import Cache, CacheEntry
 from holdfast.control.registry.drafts import IMPOSSIBLE_REVISION
@@ -29,6 +28,7 @@ from holdfast.control.store.commands import (
 from holdfast.control.store.engine import EngineStatus, Listener, NotLeaderError, Reset
 from holdfast.control.workers.link import WorkerLink, outlive_callers
 from holdfast.control.workers.messages import REVISION_BYTES, ControlNodeState, FeedRow
+from holdfast.system.process.concurrency import shield
 
 
 class WriteOrigin(NamedTuple):

@@ -11,7 +11,6 @@ import contextlib
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.concurrency import shield
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
@@ -31,6 +30,7 @@ from holdfast.control.verbs.request_stats import RequestReport
 from holdfast.control.workers import routing
 from holdfast.control.workers.link import WorkerLink, outlive_callers, pack_error
 from holdfast.control.workers.messages import WRITE_MESSAGES, WorkerSettings
+from holdfast.system.process.concurrency import shield
 
 if TYPE_CHECKING:
     from holdfast.control.audit.log_backend import AuditLogBackend

@@ -17,7 +17,6 @@ from google.protobuf.message import Message
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2 as wire
-from holdfast.api.side_work import log_failure
 from holdfast.control.audit import recording
 from holdfast.control.audit.log_backend import BYTES_WAITING_MAX
 from holdfast.control.cache.hub import WatchHub
@@ -36,6 +35,7 @@ from holdfast.control.workers import routing
 from holdfast.control.workers.link import WorkerLink, unpack_error
 from holdfast.control.workers.messages import WRITE_MESSAGES
 from holdfast.control.workers.replica import WRITE_ORIGIN, ReplicaEngine, WriteOrigin
+from holdfast.system.process.side_work import log_failure
 
 
 class WorkerAuditBackend:

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cryptography import x509
 
-from holdfast.api import multimaps
 from holdfast.api.features.gateway.routing.keys import validation_id
 from holdfast.api.features.gateway.routing.matching import matching_hostnames
 from holdfast.gateway.haproxy import trust
 from holdfast.gateway.haproxy.targets import digest
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.gateways_pb2 import Frontend, RoutingItem, ServingCertificate

@@ -7,9 +7,9 @@ import contextlib
 import os
 from typing import TYPE_CHECKING
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.gateway.haproxy.config import BUFFER_BYTES
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

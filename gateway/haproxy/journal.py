@@ -12,9 +12,9 @@ import struct
 import zlib
 from typing import TYPE_CHECKING
 
-from holdfast.api import atomic_files
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingUpdate
 from holdfast.gateway.haproxy.directory import write_private
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -16,9 +16,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import phrases
-from holdfast.api.backoff import next_backoff_s
-from holdfast.api.concurrency import in_background
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.gateway.dataplane import LOG_SOCKET, DataPlaneStatus, RequestTarget
 from holdfast.gateway.haproxy import backend_names, process
@@ -37,6 +34,9 @@ from holdfast.gateway.haproxy.worker import (
     parse_in_flight,
     parse_waiting,
 )
+from holdfast.system.process.backoff import next_backoff_s
+from holdfast.system.process.concurrency import in_background
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

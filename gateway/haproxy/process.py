@@ -20,10 +20,10 @@ import signal
 import socket
 from pathlib import Path
 
-from holdfast.api import installed_programs
-from holdfast.api.outside_programs import HAPROXY
 from holdfast.gateway.haproxy.config import ProxyHost
 from holdfast.gateway.haproxy.directory import HaproxyError, send_command, write_private
+from holdfast.system.packages import installed_programs
+from holdfast.system.packages.outside_programs import HAPROXY
 
 CONFIG_FILE = "haproxy.cfg"
 MASTER_SOCKET = "master.sock"

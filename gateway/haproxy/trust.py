@@ -15,8 +15,8 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import names
 from holdfast.api.features.gateway.routing.keys import validation_id
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.gateways_pb2 import BackendTls, ClientValidation, RoutingItem

@@ -2,7 +2,7 @@
 
     NAMESPACE/KIND/NAME/FIRST_US.zst
 
-`api.log_blocks` describes the format. A block begins with a line of JSON, which has the
+`api.log_files.log_blocks` describes the format. A block begins with a line of JSON, which has the
 `destinations` and the time and length of each of the `runs`. The proxy's lines follow unchanged.
 
 Nothing is appended to the file of an earlier agent, or after a failed write. Only the last block of
@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import orjson
 
-from holdfast.api import log_blocks, log_retention
-from holdfast.api.log_retention import ArchiveBudget, ArchivedFile
+from holdfast.api.log_files import log_blocks, log_retention
+from holdfast.api.log_files.log_retention import ArchiveBudget, ArchivedFile
 from holdfast.gateway.metrics.access_log import RouteLines
 
 if TYPE_CHECKING:

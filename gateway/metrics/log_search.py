@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import log_patterns
+from holdfast.api.log_files import log_patterns
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogPage
 from holdfast.gateway.metrics.access_log import ROUTE_LINES_MAX, format_line
 

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.concurrency import uninterrupted
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogPage
-from holdfast.api.side_work import log_failure
 from holdfast.gateway.metrics.access_log import logged_route
 from holdfast.gateway.metrics.log_search import AccessLogSearch
+from holdfast.system.process.concurrency import uninterrupted
+from holdfast.system.process.side_work import log_failure
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.traffic_pb2 import AccessLogQuery

@@ -16,16 +16,16 @@ from typing import TYPE_CHECKING, Any
 import grpc.aio
 
 from holdfast.api.client.leader_stream import follow_leader
-from holdfast.api.concurrency import cancel_and_wait, in_background
 from holdfast.api.rpc.v1 import traffic_pb2_grpc
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogQuery, TrafficMessage, TrafficReport
-from holdfast.api.side_work import log_failure
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
 from holdfast.gateway.metrics.log_files import AccessLogFiles
 from holdfast.gateway.metrics.log_store import AccessLogStore
 from holdfast.gateway.metrics.receiver import LineReceiver, receive_lines
 from holdfast.gateway.metrics.spans import RequestSpans
+from holdfast.system.process.concurrency import cancel_and_wait, in_background
+from holdfast.system.process.side_work import log_failure
 
 if TYPE_CHECKING:
     from pathlib import Path

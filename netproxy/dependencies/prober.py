@@ -19,9 +19,7 @@ import dns.flags
 import dns.message
 import structlog
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.metrics import unix_socket
 from holdfast.api.objects import network_probes
 from holdfast.api.objects.network_probes import FailedProbe, NetworkProbeKind, ProbedPod
 from holdfast.api.objects.node_network import NAT_ADDRESS, report_of
@@ -39,6 +37,8 @@ from holdfast.netproxy.routes.echo import SERVICE_PROBE
 from holdfast.netproxy.routes.paths import ECHO_PORT, PeerPath, PodPath
 from holdfast.netproxy.routes.probes import bound_socket
 from holdfast.netproxy.routes.router import PodRouter
+from holdfast.system.metrics import unix_socket
+from holdfast.system.process.concurrency import in_background
 
 INTERVAL_S = 10.0
 SUSPECT_INTERVAL_S = 4.0

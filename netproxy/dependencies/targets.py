@@ -9,7 +9,6 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.objects.network_probes import FailedProbe, NetworkProbeKind, ProbedPod
@@ -21,6 +20,7 @@ from holdfast.netproxy.forwarding import (
     unicast_address,
 )
 from holdfast.netproxy.routes.desired import internal_ip
+from holdfast.system.network import ip_families
 
 OBSERVERS = 2
 """The nodes that probe each node. With two, a fault of one is not blamed on the probed node."""

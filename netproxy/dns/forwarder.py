@@ -16,7 +16,6 @@ from functools import partial
 import dns.rcode
 import structlog
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait, shield
 from holdfast.api.objects.dns_service import DnsForwardError, parse_forwarding
 from holdfast.netproxy.dns.answers import error_reply, question_name
 from holdfast.netproxy.dns.cache import (
@@ -30,6 +29,7 @@ from holdfast.netproxy.dns.outages import UpstreamOutage
 from holdfast.netproxy.dns.upstream import UpstreamResolver, is_answer
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.metrics import DnsCounters
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait, shield
 
 ON_ANSWER_TIMEOUT_S = 2.0
 """How long `on_answer` may delay a response. Then it is cancelled, and the response is sent."""

@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.ip_families import parse_address
 from holdfast.netproxy.forwarding import HEADLESS, ready
+from holdfast.system.network.ip_families import parse_address
 
 SRV_WEIGHT = 100
 """The total weight that the targets of one SRV name share, as in CoreDNS."""

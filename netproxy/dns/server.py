@@ -18,14 +18,14 @@ from typing import cast
 import dns.rcode
 import structlog
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
-from holdfast.api.dns_clients import DnsClients
+from holdfast.api.local.dns_clients import DnsClients
 from holdfast.netproxy.dns import answers
 from holdfast.netproxy.dns.answers import CnameChase, DnsAnswer, DnsForward
 from holdfast.netproxy.dns.forwarder import AnswerHandler, DnsForwarder
 from holdfast.netproxy.dns.sockets import BACKLOG, DnsSocketStore
 from holdfast.netproxy.dns.upstream import UpstreamResolver
 from holdfast.netproxy.dns.zone import DnsZone
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 CACHE_MAX = 4096
 """The most cached responses. They take about 40 MB at worst, and 1 MB in practice."""

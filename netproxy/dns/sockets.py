@@ -13,7 +13,7 @@ import os
 import socket
 from collections.abc import Iterable
 
-from holdfast.api import ready
+from holdfast.system.process import ready
 
 QUEUE_BYTES = 8 << 20
 """The limit of the queries that wait. The kernel doubles it, and counts about 1 KiB for each."""

@@ -18,9 +18,9 @@ import structlog
 from dns.flags import Flag
 from dns.rcode import Rcode
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.objects.dns_service import PORT, NameServer
 from holdfast.netproxy.dns.answers import HEADER_BYTES, question_end
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 TRY_TIMEOUT_S = 1.5
 """The time after which the next try begins. The earlier ones can still succeed."""

@@ -19,7 +19,6 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.objects import dns_service
@@ -35,6 +34,7 @@ from holdfast.netproxy.dns.records import (
     reverse_name,
 )
 from holdfast.netproxy.extensions import ServiceDomain, proxy_hooks
+from holdfast.system.structures import multimaps
 
 TTL_S = 5
 """The TTL of all records and negative answers, which is CoreDNS's for cluster names."""

@@ -61,7 +61,6 @@ from dataclasses import replace
 from functools import lru_cache
 from hashlib import sha256
 
-from holdfast.api import ip_families
 from holdfast.netproxy.forwarding import (
     ANY_SOURCE,
     Forwarding,
@@ -83,6 +82,7 @@ from holdfast.netproxy.iptables.rules import (
 )
 from holdfast.netproxy.iptables.text import format_rule
 from holdfast.netproxy.routes.desired import host_route, is_ipv6
+from holdfast.system.network import ip_families
 
 SERVICES = "HOLDFAST-SERVICES"
 NODE_PORTS = "HOLDFAST-NODEPORTS"

@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 import shutil
 
-from holdfast.api import ip_families
 from holdfast.netproxy import subprocesses
 from holdfast.netproxy.filters import FilterError
+from holdfast.system.network import ip_families
 
 LOCK_WAIT_S = 5
 RUN_TIMEOUT_S = 30.0

@@ -19,11 +19,11 @@ from collections.abc import Collection
 from functools import lru_cache, partial
 from hashlib import sha256
 
-from holdfast.api.ip_families import FAMILIES, IpRange
 from holdfast.netproxy.forwarding import ProxySite, ServicePort, addresses_outside
 from holdfast.netproxy.iptables.rules import NAT, TABLES, IptablesRule, Lines, RuleAction
 from holdfast.netproxy.iptables.text import format_rule
 from holdfast.netproxy.routes.desired import host_route
+from holdfast.system.network.ip_families import FAMILIES, IpRange
 
 PRIVATE = "HOLDFAST-PRIVATE"
 SOURCES = "HOLDFAST-SOURCES"

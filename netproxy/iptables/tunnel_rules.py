@@ -13,7 +13,6 @@ import ipaddress
 from functools import lru_cache, partial
 from hashlib import sha256
 
-from holdfast.api import ip_families
 from holdfast.api.objects.node_network import WIREGUARD_PORT
 from holdfast.netproxy.forwarding import ProxySite
 from holdfast.netproxy.iptables.rules import IptablesRule, Lines, RuleAction
@@ -21,6 +20,7 @@ from holdfast.netproxy.iptables.text import format_rule
 from holdfast.netproxy.routes.desired import host_route, router_address
 from holdfast.netproxy.routes.paths import ECHO_PORT, PROBE_PORT, TUNNEL_PORT
 from holdfast.netproxy.wireguard.peers import LINK_RANGE
+from holdfast.system.network import ip_families
 
 VXLAN = "HOLDFAST-VXLAN"
 

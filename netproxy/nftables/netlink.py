@@ -13,7 +13,8 @@ from collections.abc import Generator, Iterable
 from contextlib import closing
 from typing import NamedTuple
 
-from holdfast.api.netlink.messages import (
+from holdfast.netproxy.filters import FilterError
+from holdfast.system.netlink.messages import (
     NETLINK_NETFILTER,
     NLM_F_DUMP,
     NLM_F_DUMP_INTR,
@@ -23,7 +24,6 @@ from holdfast.api.netlink.messages import (
     parse_attributes,
     request,
 )
-from holdfast.netproxy.filters import FilterError
 
 ATTEMPTS_MAX = 5
 """The most attempts at a dump that other transactions interrupt. The last result is then used."""

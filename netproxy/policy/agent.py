@@ -22,7 +22,6 @@ from holdfast.api.client import Client
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.leader_stream import read_update, try_stream
 from holdfast.api.errors import Reason
-from holdfast.api.netlink.messages import RECEIVE_BYTES
 from holdfast.api.rpc.v1 import policies_pb2_grpc
 from holdfast.api.rpc.v1.policies_pb2 import PolicyReport, PolicyUpdate
 from holdfast.api.tls.connection import keep_connected
@@ -33,6 +32,7 @@ from holdfast.netproxy.policy import checkpoint, denials, netlink, rules
 from holdfast.netproxy.policy.enforcer import PolicyEnforcer, remove_tables
 from holdfast.netproxy.policy.state import PolicySite, PolicyState
 from holdfast.netproxy.reconnection import ReconnectionDelay
+from holdfast.system.netlink.messages import RECEIVE_BYTES
 
 RESYNC_S = 30.0
 """The interval between checks that the rules are still in the kernel."""

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.api.rpc.v1.policies_pb2 import PolicyUpdate
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -15,7 +15,7 @@ import math
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
+from holdfast.api.values import times
 from holdfast.netproxy.policy.rules import PolicySet, domain_set, family_of
 from holdfast.netproxy.policy.ruleset import element_commands
 from holdfast.netproxy.policy.state import canonical_addresses

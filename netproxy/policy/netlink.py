@@ -12,8 +12,8 @@ import socket
 import struct
 from collections.abc import Container, Iterator
 
-from holdfast.api.netlink import messages as netlink_messages
-from holdfast.api.netlink.messages import (
+from holdfast.system.netlink import messages as netlink_messages
+from holdfast.system.netlink.messages import (
     NETLINK_NETFILTER,
     NLM_F_ACK,
     NLM_F_DUMP,

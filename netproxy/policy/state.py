@@ -13,8 +13,6 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import node_addresses
-from holdfast.api.ip_families import canonical_address
 from holdfast.api.rpc.v1.policies_pb2 import (
     AddressGroupChange,
     AddressGroupMember,
@@ -22,7 +20,9 @@ from holdfast.api.rpc.v1.policies_pb2 import (
     PolicyPod,
     PolicyUpdate,
 )
+from holdfast.api.values import node_addresses
 from holdfast.netproxy.routes.desired import is_ipv6, pod_cidrs, router_address
+from holdfast.system.network.ip_families import canonical_address
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -15,13 +15,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from holdfast.api import ip_families, node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import readiness
 from holdfast.api.objects.topology import TUNNEL_LABEL
+from holdfast.api.values import node_addresses
 from holdfast.netproxy.config import of_family
 from holdfast.netproxy.forwarding import canonical_cidr
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import parse_address
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -10,12 +10,12 @@ import asyncio
 import socket
 from collections.abc import Iterable, Iterator
 
-from holdfast.api import ip_families
 from holdfast.netproxy.routes import kernel, rtnetlink, sysctls, tunnel
 from holdfast.netproxy.routes.desired import KernelRoute, is_ipv6, router_address
 from holdfast.netproxy.routes.paths import DEVICE, FEDERATION_DEVICE, PathPlan
 from holdfast.netproxy.wireguard.device import ROUTING_TABLE
 from holdfast.netproxy.wireguard.peers import link_address, link_id
+from holdfast.system.network import ip_families
 
 
 def of_plan(plan: PathPlan, routes: Iterable[KernelRoute]) -> Iterator[str]:

@@ -12,9 +12,9 @@ from collections.abc import Collection, Iterable
 from functools import cache, lru_cache, partial
 from typing import NamedTuple
 
-from holdfast.api import ip_families
-from holdfast.api.ip_families import is_subrange
 from holdfast.netproxy.routes.desired import RoutedNode
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import is_subrange
 
 
 class PeerRoutes(NamedTuple):

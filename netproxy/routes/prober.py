@@ -12,10 +12,10 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait, wait_for_event
 from holdfast.netproxy.routes import echo, probes
 from holdfast.netproxy.routes.paths import PathPlan, PeerPath, PodPath
 from holdfast.netproxy.routes.reachability import PEERS_PER_ROUND, PodReachability
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait, wait_for_event
 
 QUICK_ROUND = 0.2
 """The duration of a round while a new path is untested, as a fraction of the usual one."""

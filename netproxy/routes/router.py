@@ -17,7 +17,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
-from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.node_network import (
     UNREACHABLE_MAX,
@@ -62,6 +61,7 @@ from holdfast.netproxy.wireguard.peers import (
     MeshRanges,
     plan_mesh,
 )
+from holdfast.system.network import ip_families
 
 PROBE_INTERVAL_S = 5.0
 """The duration of a round of probes, which is also how long a peer has to answer."""

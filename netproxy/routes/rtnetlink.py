@@ -14,8 +14,9 @@ import struct
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from holdfast.api.netlink import messages as netlink_messages
-from holdfast.api.netlink.messages import (
+from holdfast.netproxy.routes.desired import is_ipv6
+from holdfast.system.netlink import messages as netlink_messages
+from holdfast.system.netlink.messages import (
     NLM_F_ACK,
     NLM_F_DUMP,
     NLM_F_DUMP_INTR,
@@ -23,7 +24,6 @@ from holdfast.api.netlink.messages import (
     pack,
     unpack,
 )
-from holdfast.netproxy.routes.desired import is_ipv6
 
 FAMILIES = (socket.AF_INET, socket.AF_INET6)
 MAIN_TABLE = 254

@@ -19,9 +19,9 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import host_ipv6, ip_families
 from holdfast.netproxy import subprocesses
 from holdfast.netproxy.forwarding import IPV4_ONLY
+from holdfast.system.network import host_ipv6, ip_families
 
 ROOT = Path("/proc/sys")
 

@@ -22,7 +22,6 @@ from functools import partial
 from ipaddress import ip_address
 from typing import TypeVar
 
-from holdfast.api.kernel_modules import how_to_get_vxlan
 from holdfast.netproxy.routes import kernel, rtnetlink
 from holdfast.netproxy.routes.paths import (
     DEVICE,
@@ -37,6 +36,7 @@ from holdfast.netproxy.routes.paths import (
 )
 from holdfast.netproxy.routes.rtnetlink import NeighbourEntry, RouteSocket, VxlanSettings
 from holdfast.netproxy.sources import outgoing_addresses
+from holdfast.system.packages.kernel_modules import how_to_get_vxlan
 
 _VNIS = {DEVICE: VNI, FEDERATION_DEVICE: FEDERATION_VNI}
 _ETHERNET_MTU = 1500

@@ -24,9 +24,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import _subprocesses, installed_programs, outside_programs
 from holdfast.api.objects.node_network import WIREGUARD_DEVICE_PREFIX, WIREGUARD_PORT
-from holdfast.api.outside_programs import InstalledProgram
 from holdfast.netproxy.routes import kernel, rtnetlink, sysctls, tunnel
 from holdfast.netproxy.routes.desired import is_ipv6, router_address
 from holdfast.netproxy.routes.paths import IPV6_MTU_MIN
@@ -35,6 +33,9 @@ from holdfast.netproxy.wireguard import receive_buffers, userspace
 from holdfast.netproxy.wireguard.links import DevicePeer
 from holdfast.netproxy.wireguard.peers import LINK_RANGE, link_address, link_id
 from holdfast.netproxy.wireguard.rules import MARK_BIT
+from holdfast.system.packages import installed_programs, outside_programs
+from holdfast.system.packages.outside_programs import InstalledProgram
+from holdfast.system.process import subprocesses
 
 COMMAND_S = 10.0
 ROUTING_TABLE = kernel.PROTOCOL
@@ -76,7 +77,7 @@ def _wg(arguments: tuple[str, ...], stdin: str) -> str:
         raise OSError(program.error)
     try:
         # A subprocess of uvloop would get Unix sockets instead of pipes.
-        result = _subprocesses.run((program.path, *arguments), stdin=stdin, timeout_s=COMMAND_S)
+        result = subprocesses.run((program.path, *arguments), stdin=stdin, timeout_s=COMMAND_S)
     except subprocess.TimeoutExpired:
         raise TimeoutError(f"wg {arguments[0]} did not finish in {COMMAND_S:.0f} s") from None
     if result.returncode:

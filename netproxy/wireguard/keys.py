@@ -12,9 +12,9 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.netproxy.wireguard.device import wg
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 log = structlog.get_logger()
 

@@ -28,14 +28,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from holdfast.api import ip_families
-from holdfast.api.ip_families import is_public
 from holdfast.api.objects.node_network import (
     EncryptionStage,
     canonical_endpoint,
 )
 from holdfast.netproxy.routes.desired import host_route
 from holdfast.netproxy.wireguard.peers import MeshPeer
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import is_public
 
 HELLO_INTERVAL_S = 5.0
 HELLO_TIMEOUT_S = 2.0

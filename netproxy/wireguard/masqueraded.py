@@ -14,9 +14,9 @@ from collections.abc import Iterable, Mapping
 from functools import cache
 from ipaddress import ip_address, ip_network
 
-from holdfast.api.netlink import messages as netlink_messages
-from holdfast.api.netlink.messages import NLM_F_ACK, NLM_F_DUMP, pack, unpack
 from holdfast.netproxy.wireguard.rules import MARK_BIT
+from holdfast.system.netlink import messages as netlink_messages
+from holdfast.system.netlink.messages import NLM_F_ACK, NLM_F_DUMP, pack, unpack
 
 _NEW, _GET, _DELETE = 0x100, 0x101, 0x102
 _CREATE = 0x600

@@ -17,9 +17,6 @@ from dataclasses import replace
 
 import structlog
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.objects.node_network import (
     UNREACHABLE_MAX,
     WIREGUARD_PORT,
@@ -42,6 +39,9 @@ from holdfast.netproxy.wireguard.links import (
     MeshLinks,
 )
 from holdfast.netproxy.wireguard.peers import MeshPlan, link_address, link_id
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
+from holdfast.system.process.concurrency import wait_for_event
 
 TICK_S = 1.0
 SYNC_S = 3.0

@@ -17,18 +17,19 @@ from functools import lru_cache
 from hashlib import sha256
 from typing import NamedTuple
 
-from holdfast.api import ip_families, node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.ip_families import is_public
 from holdfast.api.objects import node_network
 from holdfast.api.objects.node_network import (
     WIREGUARD_PORT,
     EncryptionStage,
     NetworkReport,
 )
+from holdfast.api.values import node_addresses
 from holdfast.netproxy.forwarding import is_within
 from holdfast.netproxy.routes.desired import RoutedNode, is_ipv6
 from holdfast.netproxy.routes.paths import PEERS_CACHED_MAX
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import is_public
 
 LINK_RANGE = ipaddress.IPv4Network("240.0.0.0/4")
 _BLOCKS_MAX = 1 << 20

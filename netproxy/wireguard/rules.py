@@ -20,13 +20,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from holdfast.api import ip_families
-from holdfast.api.network_defaults import NODE_PORT_MAX, NODE_PORT_MIN
 from holdfast.api.objects.node_network import WIREGUARD_PORT, EncryptionStage
+from holdfast.api.values.network_defaults import NODE_PORT_MAX, NODE_PORT_MIN
 from holdfast.netproxy.nftables.layout import MASQUERADE_BIT, NftChain, NftFamily, family_of
 from holdfast.netproxy.routes.desired import router_address
 from holdfast.netproxy.wireguard.links import MeshLinks
 from holdfast.netproxy.wireguard.peers import MeshPlan, link_address, link_id
+from holdfast.system.network import ip_families
 
 TABLE_NAME = "holdfast-wireguard"
 TABLE = f"inet {TABLE_NAME}"

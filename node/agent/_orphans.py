@@ -20,9 +20,7 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.phrases import join_first
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine import events
 from holdfast.node.machine.containers import ContainerStage
@@ -31,6 +29,8 @@ from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import SandboxState
 from holdfast.runtime import processes
 from holdfast.runtime.interface import ContainerRuntimeError, ContainerState
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
+from holdfast.system.text.phrases import join_first
 
 ORPHANED = "OrphanedProcesses"
 """The reason in the Event and the pod's status while the processes have their grace period."""

@@ -19,9 +19,9 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import podstop
 from holdfast.api.client import Client, Event, EventType, Reflector, watch_audit
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.local import podstop
 from holdfast.api.objects import readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.node_network import NETPROXY_DOWN

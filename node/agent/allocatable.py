@@ -12,8 +12,9 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import gateway_files, quantity, storage_files
+from holdfast.api.local import gateway_files, storage_files
 from holdfast.api.objects import requests
+from holdfast.api.values import quantity
 from holdfast.node.agent.settings import AgentSettings
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.eviction.thresholds import EvictionSignal

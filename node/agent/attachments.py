@@ -12,7 +12,7 @@ from ipaddress import ip_interface
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from holdfast.api import ip_families
+from holdfast.system.network import ip_families
 
 _SHARED_RULES = {
     ("PREROUTING", "CNI-HOSTPORT-DNAT"),

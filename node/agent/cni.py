@@ -18,13 +18,14 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import atomic_files, host_ipv6, ip_families
-from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import bandwidth
 from holdfast.runtime.hostports import NETWORK
 from holdfast.runtime.leftovers.networks import RESULTS
 from holdfast.runtime.runtime_config import RuntimeConfig, missing_cni_plugins
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import ORDINARY_MODE, Durability
+from holdfast.system.network import host_ipv6, ip_families
 
 FILE_NAME = "00-holdfast.conflist"
 """The configuration's file name, chosen to sort first.

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.names import image_on_node
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.terminations import STATUS_UNKNOWN
+from holdfast.api.values.names import image_on_node
 from holdfast.node import checkpoints, userns
 from holdfast.node.agent import kept_files, log_rotation
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies

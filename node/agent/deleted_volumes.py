@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.storage import claims, deleted
 from holdfast.node.eviction.thresholds import EvictionSignal
@@ -27,6 +26,7 @@ from holdfast.node.stats import disks
 from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumemanager import deletion_records, pvc
 from holdfast.runtime.interface import ContainerRuntimeError
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -9,13 +9,13 @@ A project's label selects the pods, so their templates need not change.
 
 from __future__ import annotations
 
-from holdfast.api import ip_families
-from holdfast.api.dns_clients import DnsClient, DnsClients
+from holdfast.api.local.dns_clients import DnsClient, DnsClients
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine.pod import PodMachine
 from holdfast.runtime.interface import ContainerRuntimeError
 from holdfast.runtime.specs import DnsRedirect
+from holdfast.system.network import ip_families
 
 ADDRESS = "127.0.0.11"
 UNAVAILABLE = "DockerResolverUnavailable"

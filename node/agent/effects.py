@@ -20,14 +20,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import mount_table
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.conditions import is_true
 from holdfast.api.objects.fault_events import VOLUME_REPLACED
 from holdfast.api.objects.node_network import DIVERGED
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import list_first
-from holdfast.api.side_work import log_failure
 from holdfast.node.agent import differences
 from holdfast.node.agent.differences import DifferenceKind, EffectDifference, PodProcesses
 from holdfast.node.dependencies import NodeDependencies
@@ -35,6 +32,9 @@ from holdfast.node.machine.instructions import AnnotatedPodEvent, AnyPodEvent
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.volumemanager import mounter, pvc
 from holdfast.runtime.interface import ContainerRuntimeError
+from holdfast.system.files import mount_table
+from holdfast.system.process.side_work import log_failure
+from holdfast.system.text.phrases import list_first
 
 INTERVAL_S = 15.0
 HEAL_AFTER = 2

@@ -17,12 +17,9 @@ from weakref import WeakValueDictionary
 
 import structlog
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.http.client import Connector
 from holdfast.api.objects.pods.bandwidth import requested_limits as requested_bandwidth
-from holdfast.api.side_work import log_failure
 from holdfast.node.agent import (
     _orphans,
     cni,
@@ -52,6 +49,9 @@ from holdfast.node.volumedata import pause
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes.files import VolumeError
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeEvent, Sandbox
+from holdfast.system.http.client import Connector
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
+from holdfast.system.process.side_work import log_failure
 
 SANDBOXES_MAX = 8
 """The most sandboxes that are created at once. The same limit applies to cleaning up pods."""

@@ -10,8 +10,8 @@ import errno
 import socket
 from collections.abc import Iterable, Sequence
 
-from holdfast.api import host_addresses, ip_families
 from holdfast.runtime.specs import PortMapping
+from holdfast.system.network import host_addresses, ip_families
 
 _KINDS = {"TCP": socket.SOCK_STREAM, "UDP": socket.SOCK_DGRAM}
 """SCTP is left out, because opening such a socket loads a kernel module."""

@@ -17,7 +17,7 @@ from pathlib import Path
 import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.log_retention import ArchiveBudget
+from holdfast.api.log_files.log_retention import ArchiveBudget
 from holdfast.node.logs.archive import LogArchive, describe_pod
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.pod import PodMachine

@@ -25,11 +25,6 @@ from typing import Any
 
 import structlog
 
-from holdfast.api import _subprocesses, ip_families
-from holdfast.api.concurrency import wait_for_event
-from holdfast.api.netlink import notifications
-from holdfast.api.netlink.notifications import RoutingChange, RuleDeletion
-from holdfast.api.phrases import join_first
 from holdfast.node.agent.attachments import (
     CniAttachment,
     MappedPort,
@@ -45,6 +40,12 @@ from holdfast.node.dependencies import ContainerOwners
 from holdfast.node.machine import events
 from holdfast.node.machine.pod import PodMachine
 from holdfast.runtime.leftovers import networks
+from holdfast.system.netlink import notifications
+from holdfast.system.netlink.notifications import RoutingChange, RuleDeletion
+from holdfast.system.network import ip_families
+from holdfast.system.process import subprocesses
+from holdfast.system.process.concurrency import wait_for_event
+from holdfast.system.text.phrases import join_first
 
 NETWORK_RESTORED = "NetworkRestored"
 """The reason of the Node's Event."""
@@ -236,4 +237,4 @@ def _read_ports(
 
 
 def _run(*argv: str, stdin: str = "") -> str:
-    return _subprocesses.output_of(*argv, stdin=stdin, timeout_s=COMMAND_S)
+    return subprocesses.output_of(*argv, stdin=stdin, timeout_s=COMMAND_S)

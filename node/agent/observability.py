@@ -11,9 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.api.objects.fault_events import LOG_FLOOD, PID_LIMIT
-from holdfast.api.side_work import log_failure
 from holdfast.node.agent import log_rotation
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.logs import archive
@@ -23,6 +21,8 @@ from holdfast.node.metrics.exporter import NodeExporter
 from holdfast.node.stats import full_volumes, pid_limits
 from holdfast.node.stats.collector import UsageRecorder
 from holdfast.node.stats.greedy_pods import GreedyPodDetector
+from holdfast.system.metrics.histogram import BucketCounts
+from holdfast.system.process.side_work import log_failure
 
 
 class AgentObservability:

@@ -15,8 +15,6 @@ from typing import NamedTuple
 
 import structlog
 
-from holdfast.api.concurrency import wait_for_event
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.api.objects import kept_pods
 from holdfast.node.agent import containers, sandboxes
 from holdfast.node.cgroups import ContainerCgroup
@@ -39,6 +37,8 @@ from holdfast.runtime.interface import (
     Sandbox,
 )
 from holdfast.runtime.shims import CLEANING_S
+from holdfast.system.metrics.histogram import BucketCounts
+from holdfast.system.process.concurrency import wait_for_event
 
 RELIST_S = 60.0  # the interval between relists
 RETRY_S = 0.5  # the delay before reconnecting, and the first delay after a failed relist

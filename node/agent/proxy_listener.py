@@ -16,7 +16,7 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api.metrics import unix_socket
+from holdfast.system.metrics import unix_socket
 
 ABSENT_CHECKS = 4
 """At how many checks in a row a proxy must be missing. A restart or a boot takes less time."""

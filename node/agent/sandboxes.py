@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.dns_clients import DnsClients
+from holdfast.api.local.dns_clients import DnsClients
 from holdfast.api.objects import kept_pods
 from holdfast.node import userns
 from holdfast.node.agent import _orphans, host_ports

@@ -14,8 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import podstop
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.local import podstop
 from holdfast.node.machine import events, restarts
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
@@ -75,8 +75,8 @@ async def stop_pods(pods: PodManager, directory: Path, is_behind: Callable[[], b
 
     `directory` is the agent's data directory. The agent and `holdfast down` exchange files there:
     the command writes its limit on grace periods and the pods that others still depend on, and this
-    function writes its progress (see `api.podstop`). `is_behind` returns whether status writes are
-    pending.
+    function writes its progress (see `api.local.podstop`). `is_behind` returns whether status
+    writes are pending.
     """
     limit_s = podstop.grace_limit_s(directory)
     machines = dict(pods.machines)

@@ -16,10 +16,10 @@ import shutil
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.node.csi import layout
 from holdfast.node.volumes import mountpoints
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import ORDINARY_MODE, Durability
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -16,12 +16,12 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import inotify
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.csi.v1 import registration_pb2 as registration
 from holdfast.node.csi import layout, sockets
 from holdfast.node.csi.sockets import QUERY_S, CsiClient, CsiRpcError
+from holdfast.system.files import inotify
+from holdfast.system.process.concurrency import wait_for_event
 
 RETRY_S = 1.0  # the delay between scans while a driver does not respond
 DRIVERS_MAX = 64

@@ -14,10 +14,10 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2 as wire
 from holdfast.api.objects.requests import is_sidecar
+from holdfast.api.values import quantity
 from holdfast.runtime.interface import ContainerDevice, ContainerMount, ContainerSpec
 
 

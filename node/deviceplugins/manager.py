@@ -18,11 +18,9 @@ import grpc
 import grpc.aio
 import structlog
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2 as wire
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2_grpc as calls
-from holdfast.api.metrics import unix_socket
 from holdfast.api.objects.pods.resources import is_extended
 from holdfast.api.tls.credentials import write_private
 from holdfast.api.transport.channel import GrpcChannel
@@ -36,6 +34,8 @@ from holdfast.node.deviceplugins.allocations import (
 )
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.runtime.interface import ContainerSpec
+from holdfast.system.metrics import unix_socket
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 VERSION = "v1beta1"
 SOCKET = "kubelet.sock"

@@ -15,9 +15,9 @@ import math
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from holdfast.api import times
 from holdfast.api.objects import requests
 from holdfast.api.objects.taints import SHORTAGE_OVER
+from holdfast.api.values import times
 from holdfast.node.eviction.thresholds import EvictionSignal, EvictionThreshold
 
 MEMORY, DISK, PROCESSES = "MemoryPressure", "DiskPressure", "PIDPressure"

@@ -9,7 +9,7 @@ from enum import StrEnum
 from fractions import Fraction
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import quantity, times
+from holdfast.api.values import quantity, times
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -24,8 +24,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import ORDINARY_MODE, Durability
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims, fencing
@@ -35,6 +33,8 @@ from holdfast.node.fencing import protocol
 from holdfast.node.fencing.lease import FencingLease
 from holdfast.node.machine.instructions import RecordPodEvent
 from holdfast.node.machine.state import SandboxState
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import ORDINARY_MODE, Durability
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping

@@ -10,7 +10,7 @@ from pathlib import Path
 import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.names import image_on_node
+from holdfast.api.values.names import image_on_node
 from holdfast.node.images import gc_policy, image_volumes
 from holdfast.node.images.gc_policy import ImageDisk, ImageGcPolicy, ImageRecord
 from holdfast.node.images.retention import ImportedImageRetention

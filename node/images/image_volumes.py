@@ -12,7 +12,7 @@ import contextlib
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.names import image_on_node
+from holdfast.api.values.names import image_on_node
 from holdfast.node.images.puller import ImagePuller, RecordEvent
 from holdfast.node.machine import events
 from holdfast.node.volumes import mountpoints

@@ -16,8 +16,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.values import names
 from holdfast.runtime.interface import RegistryCredentials
 
 # The data key that holds the Docker configuration, by Secret type.

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.tls.credentials import write_private
+from holdfast.api.values import names
 from holdfast.node.images import keyring
 from holdfast.runtime.interface import RegistryCredentials, Runtime, RuntimeImage
 

@@ -19,11 +19,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
-from holdfast.api.concurrency import shield
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.names import STORED_IMAGES, image_name, image_on_node, image_repository
-from holdfast.api.times import duration_text
+from holdfast.api.values.names import STORED_IMAGES, image_name, image_on_node, image_repository
+from holdfast.api.values.times import duration_text
 from holdfast.node.dependencies import StoredImageSource
 from holdfast.node.images import keyring, pull_records
 from holdfast.node.images.pull_records import PullRecords
@@ -37,6 +36,7 @@ from holdfast.runtime.interface import (
     RuntimeErrorCode,
     RuntimeImage,
 )
+from holdfast.system.process.concurrency import shield
 
 PULLS_MAX = 3
 _IMPOSTORS_MAX = 1000

@@ -20,12 +20,13 @@ from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 import structlog
 
-from holdfast.api import atomic_files, log_retention
-from holdfast.api.atomic_files import ORDINARY_MODE, Durability
-from holdfast.api.log_retention import ArchiveBudget, ArchivedFile
+from holdfast.api.log_files import log_retention
+from holdfast.api.log_files.log_retention import ArchiveBudget, ArchivedFile
 from holdfast.api.objects.owners import workload_of
 from holdfast.node.directories import PRIVATE_MODE
 from holdfast.node.logs import segments
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import ORDINARY_MODE, Durability
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -14,7 +14,7 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Any
 
-from holdfast.api import log_patterns
+from holdfast.api.log_files import log_patterns
 
 LINE_BYTES_MAX = 1 << 20
 """A longer line is returned in several parts."""

@@ -7,7 +7,7 @@ keeps its key and its offsets, so a reader that remembers both neither skips nor
     RUN.FIRST_NS.log           in the archive, not compressed yet
     RUN.FIRST_NS.SIZE.zst      in the archive; SIZE is the uncompressed size
 
-`api.log_blocks` describes a compressed segment.
+`api.log_files.log_blocks` describes a compressed segment.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ import os
 import re
 from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
-from holdfast.api.log_blocks import LogBlock, block_header, compressed_blocks
+from holdfast.api.log_files.log_blocks import LogBlock, block_header, compressed_blocks
 from holdfast.node.logs.matching import LINE_BYTES_MAX, find_time_ns
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -10,7 +10,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.backoff import backoff_s, next_backoff_s
+from holdfast.system.process.backoff import backoff_s, next_backoff_s
 
 CRASH_FIRST_S = 1.0
 CRASH_MAX_S = 60.0

@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import SandboxState
 from holdfast.node.stats.cgroup_metrics import DiskIo
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText, format_labels
 
 CPU, WORKING_SET, SWAP = "cpu_usage_seconds_total", "memory_working_set_bytes", "memory_swap"
 _HELP = {

@@ -13,11 +13,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from holdfast.api import gateway_files
-from holdfast.api.metrics import kubelet, unix_socket
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
-from holdfast.api.metrics.histogram import BucketCounts
-from holdfast.api.metrics.process import add_process_metrics
+from holdfast.api.local import gateway_files
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.node.cgroups import CgroupManager
 from holdfast.node.dependencies import NodeDependencies
@@ -37,6 +33,10 @@ from holdfast.node.stats import kernel
 from holdfast.node.stats.cgroup_metrics import CgroupMetricsReader
 from holdfast.node.stats.cgroup_stats import CgroupReader, read
 from holdfast.node.streams.dial import TicketStream
+from holdfast.system.metrics import kubelet, unix_socket
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.system.metrics.histogram import BucketCounts
+from holdfast.system.metrics.process import add_process_metrics
 
 _PROGRAM_UP = MetricFamily(
     "holdfast_node_program_up", "Whether a program that runs beside the node agent responds."

@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator, Mapping
 
-from holdfast.api import quantity
-from holdfast.api.metrics import kubelet
-from holdfast.api.metrics.exposition import MetricsText
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.api.values import quantity
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.metrics import containers, pods, replies
 from holdfast.node.metrics.containers import CPU, WORKING_SET, CgroupMeasurement, CgroupSubject
 from holdfast.node.nodestatus import NodeDescription
 from holdfast.node.stats import hollow_usage
 from holdfast.node.streams.dial import TicketStream
+from holdfast.system.metrics import kubelet
+from holdfast.system.metrics.exposition import MetricsText
 
 
 async def serve(

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.node.machine.containers import ContainerRecord, ContainerStage
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle, SandboxState
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.system.metrics.histogram import BucketCounts
 
 _START_BOUNDS_S = (0.25, 0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 300, 600, 1800, 3600)
 _NODE_NAME = MetricFamily("kubelet_node_name", "The node's name. The value is always 1.")

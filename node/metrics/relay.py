@@ -18,9 +18,9 @@ import grpc.aio
 import structlog
 
 from holdfast.api.client import Client
-from holdfast.api.metrics.kubelet import CHUNK_BYTES_MAX, CONNECTIONS_MAX
 from holdfast.api.rpc.v1 import node_metrics_pb2_grpc
 from holdfast.api.rpc.v1.node_metrics_pb2 import RelayedBytes
+from holdfast.system.metrics.kubelet import CHUNK_BYTES_MAX, CONNECTIONS_MAX
 
 CONNECTIONS_PER_CLIENT_MAX = 12
 ACCEPT_GAP_S = 0.05

@@ -6,9 +6,9 @@ import asyncio
 import gzip
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.metrics import kubelet
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.node.streams.dial import TicketStream
+from holdfast.system.metrics import kubelet
 
 
 def requested_path(ticket: wire.Ticket) -> str:

@@ -7,9 +7,9 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable
 from typing import Any, cast
 
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.system.metrics.histogram import BucketCounts
 
 OPERATION_TYPES = {
     "version": "version",

@@ -15,9 +15,9 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
 from holdfast.api.objects.storage import claims
 from holdfast.node.volumemanager import mounter
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText, format_labels
 
 TIMEOUT_S = 2.0
 _FAMILIES = (

@@ -11,11 +11,11 @@ import contextlib
 import h11
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.http import client
-from holdfast.api.http.connection import HttpConnection
-from holdfast.api.ip_families import host_port
 from holdfast.api.objects import probe_failures
 from holdfast.node.prober import httpget
+from holdfast.system.http import client
+from holdfast.system.http.connection import HttpConnection
+from holdfast.system.network.ip_families import host_port
 
 CONNECTS_MAX, RECONNECT_S = 5, 0.2
 """How often one attempt tries to connect while that is refused, and the pause in between."""

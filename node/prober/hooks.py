@@ -12,10 +12,10 @@ import ssl
 import h11
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.http.client import Connector
 from holdfast.node.prober import probes
 from holdfast.node.prober.httpget import ProbeRequest
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime
+from holdfast.system.http.client import Connector
 
 USER_AGENT = "kube-lifecycle/1.0 (holdfast)"
 

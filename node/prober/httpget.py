@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from functools import cache
 from urllib.parse import urljoin, urlsplit
 
-from holdfast.api.http import client
-from holdfast.api.http.connection import get_header
+from holdfast.system.http import client
+from holdfast.system.http.connection import get_header
 
 BODY_BYTES_MAX = 10 << 10
 REDIRECTS_MAX = 10

@@ -15,12 +15,12 @@ import h11
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.http.client import Connector
-from holdfast.api.ip_families import host_port
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.node.prober.httpget import ProbeRequest, describe_error
 from holdfast.node.specs import environment
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime, RuntimeErrorCode
+from holdfast.system.http.client import Connector
+from holdfast.system.network.ip_families import host_port
 
 OUTPUT_CHARACTERS_MAX = 1000
 _LOCAL_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})

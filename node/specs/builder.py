@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.names import image_on_node
 from holdfast.api.objects import kept_pods
 from holdfast.api.objects.pods import bandwidth
 from holdfast.api.objects.requests import is_sidecar
+from holdfast.api.values.names import image_on_node
 from holdfast.node.specs import environment, limits, mounts, options, pod_dns, security, slices
 from holdfast.node.specs.environment import ContainerConfigError, EnvSources
 from holdfast.runtime import traits

@@ -15,9 +15,10 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from fractions import Fraction
 
-from holdfast.api import ip_families, quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.application_labels import is_application_pod
+from holdfast.api.values import quantity
+from holdfast.system.network import ip_families
 
 _REFERENCE = re.compile(r"\$(\$|\(([^$)]+)\))")
 _SUBSCRIPT = re.compile(r"metadata\.(labels|annotations)\['([^']+)'\]\Z")

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.requests import amounts, is_sidecar, of_containers, peak, qos_class
+from holdfast.api.values import quantity
 from holdfast.node.specs.node_allocatable import page_name
 from holdfast.runtime.interface import ContainerResources
 

@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.names import image_on_node
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import tokens
+from holdfast.api.values import names
+from holdfast.api.values.names import image_on_node
 from holdfast.node.specs import logpaths
 from holdfast.node.specs.environment import ContainerConfigError, expand
 from holdfast.runtime.interface import ContainerDevice, ContainerMount, MountPropagation

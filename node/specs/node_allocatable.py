@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from holdfast.api import quantity
 from holdfast.api.objects import requests
+from holdfast.api.values import quantity
 
 HUGE_PAGES = "hugepages-"
 

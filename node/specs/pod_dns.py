@@ -9,15 +9,15 @@ import ipaddress
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from holdfast.api import ip_families
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.api.objects import dns_service, stable_addresses
 from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.references import selects
+from holdfast.api.values.network_defaults import CLUSTER_DNS_IP
 from holdfast.node.specs import options as pod_options
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.runtime.interface import DnsConfig
+from holdfast.system.network import ip_families
 
 SERVERS_MAX = 3  # The C library reads no more.
 SEARCHES_MAX = 32

@@ -10,7 +10,6 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Literal
 
-from holdfast.api.accounts import UserDatabase, UserIds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.pods import sysctls
@@ -19,6 +18,7 @@ from holdfast.node.specs import options
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.runtime.interface import ContainerSecurity, RuntimeImage
 from holdfast.runtime.specs import RUNTIME_DEFAULT, ProfileKind, SecurityProfile, SelinuxLabel
+from holdfast.system.files.accounts import UserDatabase, UserIds
 
 
 def container_security(

@@ -17,9 +17,7 @@ from typing import NamedTuple, Protocol
 
 import structlog
 
-from holdfast.api.history_file import HistoryFile, SavedHistory
 from holdfast.api.rpc.v1.usage_pb2 import NodeUsage
-from holdfast.api.side_work import log_failure
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine.containers import ContainerStage
 from holdfast.node.machine.events import Event, PodEvicted
@@ -30,6 +28,8 @@ from holdfast.node.stats.cgroup_stats import CgroupReader, CgroupUsage, read
 from holdfast.node.stats.counters import PodCounters, PodDiskUsage, StatsSample, UsageCounters
 from holdfast.node.stats.disks import DiskUsageCache, PodDirectories
 from holdfast.node.volumemanager import mounter
+from holdfast.system.files.history_file import HistoryFile, SavedHistory
+from holdfast.system.process.side_work import log_failure
 
 EVERY_S = 10.0
 """The interval between samples."""

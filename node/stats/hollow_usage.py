@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
-from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import requests
 from holdfast.api.rpc.v1 import usage_pb2 as wire
+from holdfast.api.values import quantity
 from holdfast.node.stats import exposition
 from holdfast.node.stats.exposition import MetricQuery
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import quantity
 from holdfast.api.objects import requests
+from holdfast.api.values import quantity
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -20,7 +20,6 @@ import grpc.aio
 import structlog
 
 from holdfast.api.client import Client
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.errors import ApiError, Reason, to_status
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2_grpc
@@ -35,6 +34,7 @@ from holdfast.node.streams import logs, portforward
 from holdfast.node.streams.logs import LogOptions, LogReader
 from holdfast.node.volumes import account_files
 from holdfast.runtime.interface import AttachOptions, ContainerProcess, ContainerRuntimeError
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 DETACHED_MAX = 64
 """The most detached commands of one container."""

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 from typing import Any
 
-from holdfast.api.concurrency import cancel_and_wait, uninterrupted
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.runtime.interface import (
@@ -20,6 +19,7 @@ from holdfast.runtime.interface import (
     OutputStream,
     RuntimeErrorCode,
 )
+from holdfast.system.process.concurrency import cancel_and_wait, uninterrupted
 
 _CHANNELS = {OutputStream.STDOUT: wire.STDOUT, OutputStream.STDERR: wire.STDERR}
 

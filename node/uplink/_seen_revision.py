@@ -11,8 +11,8 @@ import contextlib
 import json
 from pathlib import Path
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 FILE = "seen-revision.json"
 _SAVE_EVERY_S = 2.0

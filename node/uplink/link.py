@@ -25,7 +25,6 @@ import structlog
 
 from holdfast.api.client import Client, Event, EventType, Reflector, Write, WriteVerb
 from holdfast.api.client.backoff import JitteredBackoff
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import unreachable
@@ -40,6 +39,7 @@ from holdfast.node.uplink.session import SessionHooks, SessionIdentity, UplinkSe
 from holdfast.node.uplink.size_reporter import LimitSize, VolumeSizeReporter
 from holdfast.node.uplink.volume_deleter import LocalVolumeDeleter, Remove, remove_nothing
 from holdfast.node.uplink.writer import StatusWriter
+from holdfast.system.process.concurrency import wait_for_event
 
 STATUS_EVERY_S = 300.0
 POD_TICKETS = ("logs", "exec", "port_forward", "attach")

@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.event_correlator import EventCorrelator, EventWrite, RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events
+from holdfast.api.objects.event_correlator import EventCorrelator, EventWrite, RecordedEvent
 from holdfast.node.machine.instructions import AnnotatedPodEvent, AnyPodEvent
 
 COMPONENT = "kubelet"

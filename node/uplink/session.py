@@ -34,12 +34,12 @@ import structlog
 from holdfast.api.client import Client, Outcome, Write
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.client.decoding import outcomes
-from holdfast.api.concurrency import TaskSet, wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import has_status, parse_status
 from holdfast.api.rpc.v1 import sessions_pb2, sessions_pb2_grpc
 from holdfast.api.rpc.v1.usage_pb2 import Follow
 from holdfast.node.uplink._seen_revision import SeenRevision
+from holdfast.system.process.concurrency import TaskSet, wait_for_event
 
 WELCOME_TIMEOUT_S = 10.0
 WRITTEN_TIMEOUT_S = 30.0

@@ -16,15 +16,15 @@ from pathlib import Path
 import structlog
 
 from holdfast.api.client import Client, Event, EventType
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage import claims, directories, forgotten
 from holdfast.api.objects.storage.forgotten import RememberedVolume
-from holdfast.api.side_work import log_failure
 from holdfast.node.volumemanager import deletion_records, ledger
 from holdfast.node.volumemanager.ledger import LedgerEntry, LedgerState, VolumeDirectories
+from holdfast.system.process.concurrency import wait_for_event
+from holdfast.system.process.side_work import log_failure
 
 INTERVAL_S = 20.0
 RECORD_EVERY_S = 55

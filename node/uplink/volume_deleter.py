@@ -15,11 +15,11 @@ import structlog
 
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.client.backoff import JitteredBackoff
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.messages import remove_where
 from holdfast.api.objects.storage import claims
+from holdfast.system.process.concurrency import cancel_and_wait
 
 CONCURRENCY_MAX = 2
 """The most deletions at once, since they load the disk."""

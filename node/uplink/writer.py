@@ -17,8 +17,8 @@ import structlog
 from holdfast.api.client import Outcome, Write, WriteVerb
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.event_correlator import EventWrite
 from holdfast.api.objects.conditions import condition
+from holdfast.api.objects.event_correlator import EventWrite
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.readiness import pod_finished
 from holdfast.node.machine import status

@@ -15,10 +15,10 @@ import uuid
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
-from holdfast.api import atomic_files
 from holdfast.node.volumedata import inodes
 from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumes import project_quotas
+from holdfast.system.files import atomic_files
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _AT_FDCWD, _RENAME_NOREPLACE, _RENAME_EXCHANGE = -100, 1, 2

@@ -16,7 +16,6 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeTask, VolumeTaskUpdate
@@ -24,6 +23,7 @@ from holdfast.node.extensions import node_hooks
 from holdfast.node.volumedata import directories, pause
 from holdfast.node.volumedata.context import VolumeContext
 from holdfast.node.volumemanager import pvc
+from holdfast.system.process.concurrency import wait_for_event
 
 TASKS_MAX = 128
 """The most unfinished tasks on a node."""

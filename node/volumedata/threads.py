@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeVar
 
-from holdfast.api.concurrency import uninterrupted
+from holdfast.system.process.concurrency import uninterrupted
 
 _Result = TypeVar("_Result")
 

@@ -13,11 +13,11 @@ import threading
 from functools import lru_cache
 from pathlib import Path
 
-from holdfast.api import atomic_files
 from holdfast.api.objects.storage import deleted
 from holdfast.api.objects.storage.deleted import DeletionRecord
 from holdfast.node.volumemanager import pvc
 from holdfast.node.volumes import mountpoints
+from holdfast.system.files import atomic_files
 
 DIRECTORY = ".deleted"
 """Where the records are, beside the volumes."""

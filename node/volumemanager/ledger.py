@@ -14,10 +14,10 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import atomic_files
 from holdfast.api.objects.storage import directories, forgotten, matching
 from holdfast.api.objects.storage.forgotten import RememberedVolume
 from holdfast.node.volumemanager import pvc
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -15,7 +15,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import application_helpers
@@ -23,6 +22,7 @@ from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.node_files import wanted_in
 from holdfast.api.objects.pods.volume_options import VolumeOptions
 from holdfast.api.objects.storage import claims, directories, inline_volumes, tokens
+from holdfast.api.values import quantity
 from holdfast.node.csi import layout
 from holdfast.node.csi.publisher import CsiPublisher
 from holdfast.node.object_cache import UNREACHABLE_REASONS, NodeObjectCache

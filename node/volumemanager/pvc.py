@@ -17,7 +17,6 @@ import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from holdfast.api import atomic_files
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage import claims, csi_migration, directories, matching, size_limits
@@ -25,6 +24,7 @@ from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.node.csi import layout, records
 from holdfast.node.volumes import mountpoints, project_quotas, roots
 from holdfast.node.volumes.files import VolumeError
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -6,9 +6,9 @@ import os
 import stat
 from pathlib import Path
 
-from holdfast.api.accounts import UserDatabase
 from holdfast.node.volumes import subpaths
 from holdfast.node.volumes.files import VolumeError
+from holdfast.system.files.accounts import UserDatabase
 
 BYTES_MAX = 4 << 20
 

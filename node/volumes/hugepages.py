@@ -7,9 +7,9 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods.resources import HUGE_MEDIUM, HUGE_PAGES
+from holdfast.api.values import quantity
 from holdfast.node.volumes.files import VolumeError
 
 

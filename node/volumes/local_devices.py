@@ -14,9 +14,9 @@ import re
 import subprocess
 from pathlib import Path
 
-from holdfast.api import _subprocesses
 from holdfast.node.volumes import mountpoints
 from holdfast.node.volumes.files import VolumeError
+from holdfast.system.process import subprocesses
 
 DEFAULT_FS_TYPE = "ext4"
 COMMAND_S = 600.0
@@ -79,7 +79,7 @@ def _probe(device: Path) -> str:
 def _run(*command: str, also_ok: int = 0) -> str:
     """Return a command's output. An exit status of `also_ok` is a success if it prints no error."""
     try:
-        result = _subprocesses.run(command, env={**os.environ, "LC_ALL": "C"}, timeout_s=COMMAND_S)
+        result = subprocesses.run(command, env={**os.environ, "LC_ALL": "C"}, timeout_s=COMMAND_S)
     except FileNotFoundError:
         raise VolumeError(f"the node has no {command[0]}: install it there") from None
     except subprocess.TimeoutExpired:

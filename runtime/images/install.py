@@ -14,10 +14,10 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api.installed_programs import SHIPPED_DIRECTORY
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import builtin, ctr
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
+from holdfast.system.packages.installed_programs import SHIPPED_DIRECTORY
 
 BUSYBOX = Path("/bin/busybox")
 UNPACKED_BUSYBOX = Path(sys.prefix, SHIPPED_DIRECTORY, "busybox")

@@ -17,9 +17,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
-from holdfast.api import atomic_files, codec
-from holdfast.api.atomic_files import Durability
+from holdfast.api import codec
 from holdfast.api.errors import ApiError
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -11,9 +11,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
-from holdfast.api import _subprocesses
 from holdfast.runtime.images.ctr import IMPORT_TIMEOUT_S
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
+from holdfast.system.process import subprocesses
 
 INDEX_BYTES_MAX = 1 << 20
 _REFERENCE = "org.opencontainers.image.ref.name"
@@ -89,7 +89,7 @@ def _read_json(tar: tarfile.TarFile, name: str) -> Any:
 
 
 async def _skopeo(*arguments: str) -> None:
-    result = await _subprocesses.run_async(["skopeo", *arguments], merge_stderr=True)
+    result = await subprocesses.run_async(["skopeo", *arguments], merge_stderr=True)
     if result.returncode:
         message = f"skopeo failed: {result.stdout.strip().rpartition('msg=')[2]}"
         raise ContainerRuntimeError(RuntimeErrorCode.FAILED, message)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from holdfast.api.names import image_repository
+from holdfast.api.values.names import image_repository
 from holdfast.runtime.images.builtin import DEMO, PAUSE
 from holdfast.runtime.interface import RuntimeContainer, RuntimeImage
 

@@ -19,10 +19,10 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import atomic_files
 from holdfast.storaged import commands
 from holdfast.storaged.ceph import config, mds_command
 from holdfast.storaged.commands import EngineError
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment

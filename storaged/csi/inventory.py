@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.features.storagepool import adoption, keys
 from holdfast.api.features.storagepool.pools import UNKNOWN_MAX
@@ -17,6 +16,7 @@ from holdfast.api.objects.storage import deleted
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolInventory, PoolInventoryRequest
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.csi import claim_records, deletion_records, handles
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.storaged.ceph.user import CephUser

@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import grpc
 import structlog
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.storage.replicated import DRIVER
 from holdfast.api.transport.server import GrpcServer
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.csi import handles
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 if TYPE_CHECKING:
     from holdfast.storaged.csi.controller import ReplicatedController

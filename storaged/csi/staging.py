@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import atomic_files
 from holdfast.api.features.machines.host import boot_id
 from holdfast.storaged import commands
 from holdfast.storaged.ceph import config
@@ -27,6 +26,7 @@ from holdfast.storaged.clients.kernel import KernelClient
 from holdfast.storaged.commands import EngineError, ignoring
 from holdfast.storaged.csi import _io_probe, fencing, file_systems, fsck, handles
 from holdfast.storaged.csi.images import BLANK, SUSPECT, USED
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     from holdfast.api.csi.v1 import csi_pb2 as csi

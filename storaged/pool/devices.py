@@ -14,9 +14,9 @@ import shutil
 import stat
 from pathlib import Path
 
-from holdfast.api import atomic_files
 from holdfast.api.features.storagepool.pools import DISK_BYTES_MIN
 from holdfast.storaged import commands
+from holdfast.system.files import atomic_files
 
 END_BYTES = 1 << 20
 """How much of each end of a new device must be zeros. Raw data has no signature to find."""

@@ -19,13 +19,14 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import atomic_files, quantity
 from holdfast.api.features.storagepool.pools import PoolDiskState
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, PoolDiskStatus
+from holdfast.api.values import quantity
 from holdfast.storaged.ceph import config
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.pool import devices, servers
 from holdfast.storaged.pool.devices import DiskRejectedError
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment

@@ -14,17 +14,16 @@ from pathlib import Path
 import structlog
 from google.protobuf.message import DecodeError
 
-from holdfast.api import atomic_files, storage_files
 from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool import keys
 from holdfast.api.features.storagepool.pools import PoolDiskState
+from holdfast.api.local import storage_files
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
     PoolMeasurement,
     PoolObservation,
     StorageAssignment,
     StorageReport,
 )
-from holdfast.api.side_work import log_failure
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, PoolMonitor
 from holdfast.storaged import packages
 from holdfast.storaged.ceph import config
@@ -35,6 +34,8 @@ from holdfast.storaged.pool.disks import LocalDisk
 from holdfast.storaged.pool.monitors import LocalMonitor
 from holdfast.storaged.pool.servers import CephServer
 from holdfast.storaged.processes import DetachedProcess
+from holdfast.system.files import atomic_files
+from holdfast.system.process.side_work import log_failure
 
 SYNC_S = 1.0
 OBSERVE_S = 2.0

@@ -15,9 +15,9 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from holdfast.api import installed_programs, outside_programs
 from holdfast.api.features.storagepool.releases import version_numbers
 from holdfast.storaged import commands
+from holdfast.system.packages import installed_programs, outside_programs
 
 ANSWER_S = 2.0
 _LENGTH_BYTES, _ANSWER_BYTES_MAX = 4, 4096

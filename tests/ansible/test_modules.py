@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from ansible.errors import AnsibleError
 
-from holdfast.api import gateway_files, storage_files
+from holdfast.api.local import gateway_files, storage_files
 from holdfast.cli.checks import report
 from holdfast.cli.checks.results import NamedCheckResult, warning
 from holdfast.cli.features.machines import firewall, units

@@ -10,7 +10,7 @@ from datetime import datetime
 
 import pytest
 
-from holdfast.api import cron
+from holdfast.api.values import cron
 
 
 def epoch_seconds(text: str, zone: str = "") -> float:

@@ -7,7 +7,7 @@ from ipaddress import ip_network
 import pytest
 
 from holdfast.api.client.endpoint import nat_obstacle
-from holdfast.api.ip_families import parse_external
+from holdfast.system.network.ip_families import parse_external
 
 
 @pytest.mark.parametrize(

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from holdfast.api import machine_identity
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError
-from holdfast.api.machine_identity import MachineIdentity, MachineMatch
+from holdfast.api.local import machine_identity
+from holdfast.api.local.machine_identity import MachineIdentity, MachineMatch
+from holdfast.system.process.concurrency import in_background
 
 SAVED = MachineIdentity("boot-1", ("mac-1", "mac-2"), "uuid-1")
 REJECTED = SAVED._replace(is_rejected=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api import protowire
+from holdfast.api.codec import protowire
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.rpc.v1 import resources_pb2 as rpc
 

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.api import quantity
-from holdfast.api.quantity import QuantityError
+from holdfast.api.values import quantity
+from holdfast.api.values.quantity import QuantityError
 
 SUFFIX_MULTIPLIERS: dict[str, Fraction] = {
     "": Fraction(1),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.searches import RowSearch
+from holdfast.api.selectors.searches import RowSearch
 
 TEXTS = ("shop/api-7", "CrashLoopBackOff", "set PORT=80 (again)")
 LABELS = {"app": "api", "tier": "back"}

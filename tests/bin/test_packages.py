@@ -1,4 +1,4 @@
-"""Test what bin/ and api/apt.py install, with apt's simulation on a made-up machine with Docker."""
+"""Test what bin/ and `apt.py` install, with apt's simulation on a made-up machine with Docker."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from bundle import BundleError, clone_haproxy
-from holdfast.api import apt
-from holdfast.api.outside_programs import INSTALL_COMMAND
+from holdfast.system.packages import apt
+from holdfast.system.packages.outside_programs import INSTALL_COMMAND
 from tests.ansible.plugins import load
 from tests.bundle.apt_sources import source
 from tests.tidy.source import ROOT

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from bundle.package import deb, linkage
-from holdfast.api import package_files
-from holdfast.api.package_files import ReleaseError, ReleaseManifest
 from holdfast.cli.features.machines import releases, system_packages
+from holdfast.system.packages import package_files
+from holdfast.system.packages.package_files import ReleaseError, ReleaseManifest
 
 pytestmark = pytest.mark.skipif(not shutil.which("dpkg-deb"), reason="needs dpkg")
 MANIFEST = ReleaseManifest("0.3.0+g1-a", "0.3.0+g1", 6, package_files.own_architecture(), (), 4096)

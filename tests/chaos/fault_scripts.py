@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from holdfast.api.gateway_files import DATA_PLANE
+from holdfast.api.local.gateway_files import DATA_PLANE
 from tests.chaos.faults import CONTROL, HAPROXY, Fault, Kind, Shape
 
 LATE_S = 20

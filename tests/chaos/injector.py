@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 
-from holdfast.api.concurrency import shield
+from holdfast.system.process.concurrency import shield
 from tests.chaos import remote
 from tests.chaos.evidence import InjectedFault
 from tests.chaos.fault_scripts import LATE_S, build_scripts

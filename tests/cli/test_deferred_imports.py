@@ -22,13 +22,14 @@ def test_a_module_is_loaded_at_its_first_use_or_before_a_command_changes_the_mac
     run("""
         import tarfile, yaml
         from holdfast.api import quantity as amounts, times
-        assert not {"tarfile", "yaml", "holdfast.api.quantity"} & sys.modules.keys()
+        assert not {"tarfile", "yaml", "holdfast.api.values.quantity"} & sys.modules.keys()
         assert yaml.safe_load("[1]") == [1] and yaml is sys.modules["yaml"]
         assert not hasattr(sys.modules["holdfast.api"], "times")
 
         from holdfast.cli.main import cli
         cli.get_command(cli.make_context("holdfast", ["down"]), "down")
-        assert amounts is sys.modules["holdfast.api.quantity"] and tarfile is sys.modules["tarfile"]
+        assert amounts is sys.modules["holdfast.api.values.quantity"]
+        assert tarfile is sys.modules["tarfile"]
         import wave
         assert wave is sys.modules["wave"]
     """)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import orjson
 import pytest
 
-from holdfast.api import codec, names
+from holdfast.api import codec
 from holdfast.api.codec.indentation import INDENTATION_BYTES_MAX, indent_json
 from holdfast.api.crd import defaulting, pruning
 from holdfast.api.crd.schemas import StructuralSchema
@@ -19,9 +19,10 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods.defaults import pull_policy
 from holdfast.api.objects.pods.resources import is_extended
 from holdfast.api.patches.json_patch import json_patch
-from holdfast.api.sized_caches import KEY_BYTES_MAX, sized_cache
+from holdfast.api.values import names
 from holdfast.control.fieldmanager.updater import conflict_error
 from holdfast.control.validation.crd import structural, values
+from holdfast.system.structures.sized_caches import KEY_BYTES_MAX, sized_cache
 
 LONG_KEY, COUNT = "k" * 20_000, 1000
 

@@ -9,8 +9,8 @@ import random
 from typing import Any
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.event_correlator import COMBINED, REPEAT_S_MAX, SIMILAR_MAX, RecordedEvent
 from holdfast.api.objects import events
+from holdfast.api.objects.event_correlator import COMBINED, REPEAT_S_MAX, SIMILAR_MAX, RecordedEvent
 from holdfast.control.event_budget import WRITES_PER_EVENT, EventBudget
 from holdfast.control.recorder import FLUSH_MIN, WAITING_MAX, EventRecorder
 from holdfast.control.registry import IdGenerator

@@ -15,8 +15,8 @@ import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from holdfast.applications.commands import compose
 from holdfast.cli import main
-from holdfast.cli.features import compose
 from tests.machines.namespaces import Namespace
 from tests.support.cluster import Cluster
 from tests.support.command_line import Result

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.applications.compose import compiling
 from tests.differential import intended, scenarios, steps
 from tests.differential.mismatches import Mismatch
 from tests.differential.projects import DrawnProject, DrawnService
 from tests.differential.scenarios import UP, ScenarioStep
-from tests.features.compose import compiling
 
 MANUAL = Path(__file__).parents[2] / "docs/reference/compose.md"
 

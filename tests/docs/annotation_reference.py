@@ -20,7 +20,7 @@ from tests.docs import markup
 
 ROOT = Path(__file__).parents[2]
 CATALOG = Path(__file__).with_name("annotations.yaml")
-PROGRAMS = ("api", "cli", "control", "gateway", "netproxy", "node", "runtime", "storaged")
+PROGRAMS = sorted(path.name for path in (ROOT / "holdfast").iterdir() if path.is_symlink())
 _KEY = re.compile(r"([a-z0-9-]+\.)+(com|dev|io|org|sh)/(?!v[0-9])[\w.-]*")
 _MENTION = re.compile(r"\.(com|dev|io|org|sh)/")
 

@@ -1,13 +1,13 @@
-"""Generate the page on outside programs from `holdfast.api.outside_programs`."""
+"""Generate the page on outside programs from `holdfast.system.packages.outside_programs`."""
 
 from __future__ import annotations
 
-from holdfast.api import outside_programs
+from holdfast.system.packages import outside_programs
 
 _PAGE = """\
 # Outside programs
 
-<!-- Generated from api/outside_programs.py by `bin/docs --generate`. Do not edit. -->
+<!-- Generated from system/packages/outside_programs.py by `bin/docs --generate`. Do not edit. -->
 
 Holdfast uses these programs of the operating system. Its [Debian package](package.md) and the
 Ansible collection install them, and `holdfast check` compares their versions with this table. If an

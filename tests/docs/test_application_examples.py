@@ -4,8 +4,8 @@ import re
 
 import yaml
 
-from holdfast.api.features.applications import kinds
-from holdfast.api.features.applications.records import ReleasePhase
+from holdfast.applications.model import kinds
+from holdfast.applications.model.records import ReleasePhase
 from tests.support.releases import Shop
 from tests.tidy.source import ROOT
 

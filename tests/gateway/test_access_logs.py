@@ -9,15 +9,15 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.identity import for_gateway
-from holdfast.api.log_retention import FILE_BYTES_MIN, ArchiveBudget
+from holdfast.api.log_files.log_retention import FILE_BYTES_MIN, ArchiveBudget
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogQuery, AccessLogRequest, TrafficMessage
 from holdfast.control.features.gateway.traffic.log_reader import AccessLogReader
 from holdfast.gateway.metrics.access_log import RouteLines, format_line
 from holdfast.gateway.metrics.log_files import AccessLogFiles
 from holdfast.gateway.metrics.log_search import AccessLogSearch
 from holdfast.gateway.metrics.log_store import AccessLogStore
+from holdfast.system.process.concurrency import in_background
 from tests.features.gateway.traffic import PlayedGateway, add_gateway_node, traffic_leader
 from tests.gateway.request_lines import line, owner, parts
 from tests.support.async_waiting import until

@@ -9,12 +9,12 @@ from typing import Any, NamedTuple, cast
 import pytest
 
 from holdfast.api.client import Client, Endpoint
-from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason, not_leader
 from holdfast.api.features.gateway.routing.keys import STANDBY_KEY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 from holdfast.gateway.agent import RoutingAgent
 from holdfast.gateway.dataplane import DataPlaneStatus
+from holdfast.system.process.concurrency import shield
 from tests.gateway.leader import ScriptedLeader, frontends, scripted_leader
 
 

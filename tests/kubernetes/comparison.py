@@ -21,10 +21,11 @@ from collections.abc import Iterable
 from types import SimpleNamespace
 from typing import Any
 
-from holdfast.api import codec, kinds, quantity
+from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Cause
 from holdfast.api.identity import Identity
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.values import quantity
 from holdfast.control.registry import strategies
 from holdfast.control.registry.addresses import families
 from holdfast.control.validation import objects

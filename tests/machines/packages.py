@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from bundle import debs
 from bundle.package import assembly, deb, haproxy, layers, mirrors
-from holdfast.api import package_files
+from holdfast.system.packages import package_files
 from tests.integration.versions import builds
 from tests.machines import images
 

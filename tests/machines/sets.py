@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api.outside_programs import INSTALL_COMMAND
+from holdfast.system.packages.outside_programs import INSTALL_COMMAND
 from tests.machines import disks, images, inventories, loop_devices
 from tests.machines.boots import Boot
 from tests.machines.inventories import Member

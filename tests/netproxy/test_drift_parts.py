@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.netlink.notifications import RuleDeletion
 from holdfast.netproxy.drift import KernelPart, affected_parts
 from holdfast.netproxy.iptables.rules import FILTER, NAT, IptablesTable, damaged_tables
+from holdfast.system.netlink.notifications import RuleDeletion
 
 SERVICES = "holdfast-services-3"
 

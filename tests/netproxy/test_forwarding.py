@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.ip_families import FAMILIES
 from holdfast.netproxy.forwarding import (
     ANY_SOURCE,
     PortProtocol,
@@ -13,6 +12,7 @@ from holdfast.netproxy.forwarding import (
     endpoints_per_node,
     ports_of,
 )
+from holdfast.system.network.ip_families import FAMILIES
 from tests.netproxy.builders import endpoints, service
 
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api.concurrency import in_background
 from holdfast.netproxy import reporter
 from holdfast.netproxy.reporter import AgentReporter
 from holdfast.node.agent.proxy_listener import ProxyListener
+from holdfast.system.process.concurrency import in_background
 
 
 async def _wait_for_revision(revisions: asyncio.Queue[int], expected: int) -> None:

@@ -6,8 +6,8 @@ import asyncio
 import os
 from pathlib import Path
 
-from holdfast.api.concurrency import in_background
 from holdfast.netproxy import subprocesses
+from holdfast.system.process.concurrency import in_background
 
 
 async def test_a_command_may_fail_before_it_has_read_its_input() -> None:

@@ -20,8 +20,8 @@ from pathlib import Path
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Write, WriteVerb
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.system.process.concurrency import cancel_and_wait
 from tests.integration.versions import builds
 from tests.integration.versions.cluster import MixedVersionCluster, cluster
 from tests.released import samples

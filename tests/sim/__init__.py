@@ -1,7 +1,7 @@
 """The deterministic simulation. `bin/sim` runs it."""
 
 from holdfast import _process
-from holdfast.api import concurrency
+from holdfast.system.process import concurrency
 
 # Simulate the code as Holdfast's own programs run it.
 _process.configure_grpc()

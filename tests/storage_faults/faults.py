@@ -9,8 +9,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from holdfast.api import storage_files
 from holdfast.api.features.storagepool import pools
+from holdfast.api.local import storage_files
 from tests.storage_faults.lab import DISK_SIZE, POD, StorageLab
 from tests.support.installed_cluster import FIRST
 

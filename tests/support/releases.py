@@ -19,35 +19,28 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ReleaseOptions,
 )
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import (
-    kinds,
-    names,
-    objects,
-    overrides,
-    records,
-    stored_variables,
-)
-from holdfast.api.features.applications.descriptions import Description
-from holdfast.api.features.compose import loader
-from holdfast.api.features.compose.description import (
+from holdfast.api.identity import Identity
+from holdfast.api.objects import readiness
+from holdfast.api.objects.application_labels import application_in
+from holdfast.applications.compose import loader
+from holdfast.applications.compose.description import (
     DescribeOptions,
     SiteFlags,
     describe_project,
     describe_site,
 )
-from holdfast.api.features.compose.known_values import KnownValues
-from holdfast.api.features.compose.projects import ComposeProject
-from holdfast.api.features.compose.value_rule import ValueAnswer
-from holdfast.api.identity import Identity
-from holdfast.api.objects import readiness
-from holdfast.api.objects.application_labels import application_in
+from holdfast.applications.compose.known_values import KnownValues
+from holdfast.applications.compose.projects import ComposeProject
+from holdfast.applications.compose.value_rule import ValueAnswer
+from holdfast.applications.controller.controllers import ReleaseController
+from holdfast.applications.model import kinds, names, objects, overrides, records, stored_variables
+from holdfast.applications.model.descriptions import Description
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.ended_replicas import EndedReplicaController
 from holdfast.control.controllers.garbagecollector import GarbageCollector
 from holdfast.control.controllers.job import JobController
 from holdfast.control.controllers.reconcile import Controller
 from holdfast.control.controllers.replicaset import ReplicaSetController
-from holdfast.control.features.applications.controllers import ReleaseController
 from holdfast.control.features.configuration.controllers import ConfigurationController
 from holdfast.control.features.dependencies.controllers import DependencyController
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

@@ -20,9 +20,9 @@ from holdfast.api import kinds
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.objects import kept_pods, readiness
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
 from holdfast.control.cache import Cache, CacheEntry, CacheEventType, CacheUpdate

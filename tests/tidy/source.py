@@ -8,7 +8,7 @@ from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PARTS = ("api", "cli", "control", "gateway", "netproxy", "node", "runtime", "storaged")
+PARTS = tuple(sorted(path.name for path in (ROOT / "holdfast").iterdir() if path.is_symlink()))
 """The top-level directories that hold the product's code."""
 
 

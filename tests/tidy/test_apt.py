@@ -9,7 +9,7 @@ import pytest
 
 from tests.tidy.source import ROOT
 
-CALLERS = ("api/apt.py", "ansible/plugins/modules/release.py", "bundle/debs.py")
+CALLERS = ("system/packages/apt.py", "ansible/plugins/modules/release.py", "bundle/debs.py")
 """The modules that run apt-get. The last only downloads, in a private directory."""
 DISTRIBUTION_UPGRADE = "docs/guides/machines.md"
 """The guide to upgrading the operating system, which must replace packages and the kernel."""
@@ -69,4 +69,6 @@ def test_apt_neither_removes_packages_nor_installs_recommended_ones() -> None:
         for call in unsafe_calls((ROOT / path).read_text())
         if not (path == DISTRIBUTION_UPGRADE and "full-upgrade" in call)
     ]
-    assert not found, "use api/apt.py, or --no-remove --no-install-recommends:\n" + "\n".join(found)
+    assert not found, (
+        "use system/packages/apt.py, or --no-remove --no-install-recommends:\n" + "\n".join(found)
+    )

@@ -14,6 +14,8 @@ from tests.tidy.source import Source, imports, product
 LOADED_BY_NAME = (
     "cli/features/*/commands.py",
     "cli/features/*/extend_*.py",
+    "applications/commands/*.py",
+    "applications/model/kinds.py",
     "api/features/*/kinds.py",
     "api/features/*/describe.py",
     "api/features/*/drain.py",

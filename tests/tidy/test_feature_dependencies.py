@@ -2,7 +2,7 @@
 
 import re
 
-from holdfast.api.feature_table import DEPENDENCIES, FEATURES, SUBFEATURES
+from holdfast.api.feature_table import DEPENDENCIES, FEATURES
 from tests.tidy.source import imports, product
 
 MUTUAL = {
@@ -17,8 +17,8 @@ MUTUAL = {
 
 
 def feature_of(module):
-    match = re.search(r"\.features\.(\w+)", module)
-    return SUBFEATURES.get(match[1], match[1]) if match and match[1] in FEATURES else ""
+    match = re.match(r"holdfast\.(?:\w+\.features\.(\w+)|(applications))", module)
+    return match[match.lastindex] if match and match[match.lastindex] in FEATURES else ""
 
 
 def test_the_declared_dependencies_are_the_imported_ones():
@@ -27,11 +27,3 @@ def test_the_declared_dependencies_are_the_imported_ones():
     declared = {(name, other) for name, others in DEPENDENCIES.items() for other in others}
     assert imported == declared, "update DEPENDENCIES in api/feature_table.py"
     assert {(a, b) for a, b in declared if a < b and (b, a) in declared} == MUTUAL
-
-
-def test_the_api_of_a_feature_does_not_import_its_subfeature():
-    """The planner and the compiler must know nothing of Compose files."""
-    for part, whole in SUBFEATURES.items():
-        sources = (each for each in product() if f".api.features.{whole}" in each.module)
-        found = [s.module for s in sources if any(f".features.{part}" in n for n in imports(s))]
-        assert not found

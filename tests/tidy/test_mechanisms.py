@@ -9,46 +9,48 @@ import pytest
 from tests.tidy.source import product
 
 COPIES = {
-    "api/_subprocesses.py": (
+    "system/process/subprocesses.py": (
         r"def _?run\(.*\n(?:[ )].*\n|\n){0,12}? .*(subprocess\.run|create_subprocess_exec)\("
         r"|capture_output=True,\s+(text|errors)="
         r'|memfd_create\("stdin"'
     ),
-    "api/mount_table.py": r'"/proc/\S*mount(s|info)"',
-    "api/atomic_files.py": r"os\.fsync\(|\btemp\w*\.(replace|rename)\(",
-    "api/backoff.py": (
+    "system/files/mount_table.py": r'"/proc/\S*mount(s|info)"',
+    "system/files/atomic_files.py": r"os\.fsync\(|\btemp\w*\.(replace|rename)\(",
+    "system/process/backoff.py": (
         r"2(\.0)? \*\* min\("
         r"|min\(.*(2 \* \S*(pause|delay|retry)|(pause|delay|step|backoff)_s \* 2\b)"
     ),
-    "api/node_addresses.py": r'\.type == "(In|Ex)ternalIP"',
-    "api/concurrency.py": (
+    "api/values/node_addresses.py": r'\.type == "(In|Ex)ternalIP"',
+    "system/process/concurrency.py": (
         r"task\.cancel\(\)\s+await asyncio\.gather\(\*"
         r"|add_done_callback\(\S+\.discard\)"
         r"|suppress\(TimeoutError\):\s+async with asyncio\.timeout\(.*\s+await \S+\.wait\(\)"
     ),
-    "api/times.py": r'"h": 3_?600',
+    "api/values/times.py": r'"h": 3_?600',
     "cli/confirmation.py": r'click\.confirm(ation_option)?\(|[^.\w]input\(["f]',
     "control/dispatcher.py": r"(\]|\.task) = (?!asyncio|\S*loop)\S+\.create_task\(",
 }
 """For each shared module, what a copy of its mechanism looks like."""
 EXCEPTIONS = {
-    "api/_subprocesses.py": {
+    "system/process/subprocesses.py": {
         "cli/features/images/builders.py",  # Streams the output.
         "cli/features/machines/purge.py",  # An Ansible module, which imports nothing of Holdfast.
         "cli/features/support/collection.py",  # Limits the output in bytes.
         "node/features/volumes/move_rsync.py",  # Streams the data.
     },
-    "api/mount_table.py": {
+    "system/files/mount_table.py": {
         "cli/features/machines/purge.py",
         "node/stats/collector.py",  # Needs the options of overlay mounts.
     },
-    "api/atomic_files.py": {
+    "system/files/atomic_files.py": {
         "cli/features/backups/download.py",  # Locks its file against a second writer.
         "control/features/backups/relay/backend.py",  # Follows restic, on shared file systems.
         "control/store/directory.py",  # SQLite writes the file.
         "storaged/csi/_copy_tree.py",  # A program that imports nothing of Holdfast.
     },
-    "api/times.py": {"control/cel/functions/times.py"},  # CEL defines the limits and the errors.
+    "api/values/times.py": {
+        "control/cel/functions/times.py"
+    },  # CEL defines the limits and the errors.
 }
 
 

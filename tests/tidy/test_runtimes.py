@@ -11,7 +11,7 @@ NAME = re.compile(
     r"|Containerd|Crio|CONTAINERD|CRI[-_]?O(?![A-Z])"
 )
 INSTALLERS = (
-    "api/outside_programs.py",  # The packages that a machine gets.
+    "system/packages/outside_programs.py",  # The packages that a machine gets.
     "cli/features/machines/",  # `init` and `join` set up the distribution's runtime.
     "cli/cluster/",  # `up` and `down` start and stop a private runtime for each node.
     "cli/commands/down.py",

@@ -1,7 +1,8 @@
 """Pin the large libraries that each program and everyday command loads before it does any work.
 
 Each costs megabytes in every process, on every machine. Import a feature's library where it is
-first used (see `holdfast.api.imports`), and run `bin/bench idle` before you add one to this table.
+first used (see `holdfast.system.process.imports`), and run `bin/bench idle` before you add one to
+this table.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ LARGE = {
     "holdfast.control.planning.why",
     "holdfast.control.store.etcd.engine",
     "holdfast.api.objects.pods.validation",
-    "holdfast.api.features.compose.description",
+    "holdfast.applications.compose.description",
 }
 CLIENT = {"google.protobuf"}
 PROGRAMS = {
@@ -54,7 +55,7 @@ def test_the_dashboard_does_not_load_the_generator_before_a_form_needs_it() -> N
         " assert 'deploy' in extensions().actions; print(*sys.modules)"
     )
     loaded = subprocess.check_output([sys.executable, "-c", script], text=True).split()
-    assert "holdfast.api.features.compose.description" not in loaded
+    assert "holdfast.applications.compose.description" not in loaded
 
 
 COMMAND_MODULES_MAX = {

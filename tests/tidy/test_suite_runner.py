@@ -119,7 +119,7 @@ def test_a_change_of_one_feature_is_checked_in_under_45_minutes(feature):
     [
         ("ansible/playbooks/site.yml", "chaos", "seeds"),
         ("bundle/package/deb.py", "lifecycle", "seeds"),
-        ("cli/features/compose/names.py", "applications", "netpol"),
+        ("applications/model/names.py", "applications", "netpol"),
         ("docs/tutorial.md", "tutorial", "ansible"),
         ("tests/integration/lifecycle/web.yaml", "drills", "seeds"),
         ("tests/integration/lifecycle/test_reboots.py", "lifecycle", "drills"),

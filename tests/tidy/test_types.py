@@ -39,7 +39,7 @@ def test_features_take_no_api_object_as_any() -> None:
     found = [
         f"{source.path}:{parameter.lineno} {parameter.arg}"
         for source in product()
-        if "features" in source.path.parts
+        if {"features", "applications"} & {*source.path.parts}
         for parameter in untyped_objects(source.tree)
     ]
     assert not found, f"Use the protobuf class, or a type of holdfast.api.messages: {found}"

@@ -12,8 +12,8 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from holdfast.api import text_encoding
 from holdfast.api.errors import ApiError
+from holdfast.api.values import text_encoding
 
 if TYPE_CHECKING:
     from holdfast.api.alerts.v1 import alerts_pb2

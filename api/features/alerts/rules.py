@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.features.alerts import alerts
 from holdfast.api.kinds.declaration import KindRules
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.alerts.v1.alerts_pb2 import AlertConfiguration

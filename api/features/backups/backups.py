@@ -9,10 +9,10 @@ from collections.abc import Container, Iterator
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
 from holdfast.api.features.backups import host_paths
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from holdfast.api.authentication.v1.authentication_pb2 import UserInfo

@@ -12,7 +12,7 @@ from holdfast.api.describe.layout import DescribeTable, Fields
 from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.features.backups import backups
 from holdfast.api.objects import conditions
-from holdfast.api.phrases import size_text
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupVolumeStatus

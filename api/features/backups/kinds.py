@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.kinds import cells, held_data
 from holdfast.api.kinds.declaration import BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
-from holdfast.api.phrases import size_text
+from holdfast.api.values import names
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository, BackupSchedule

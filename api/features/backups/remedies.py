@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.advice.recovery_steps import shell_line
 from holdfast.api.features.backups import backups, host_paths
 from holdfast.api.features.backups.host_paths import OmissionReason
-from holdfast.api.recovery_steps import shell_line
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

@@ -8,12 +8,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import holdfast.api.features.backups.restic.layout as layout
-from holdfast.api import cron, names
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.standbys import StandbyPhase
 from holdfast.api.messages import set_defaults
 from holdfast.api.objects import labels
 from holdfast.api.objects.field_errors import IMMUTABLE
+from holdfast.api.values import cron, names
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import (

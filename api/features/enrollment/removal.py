@@ -14,8 +14,8 @@ from holdfast.api.features.storagepool import disruption
 from holdfast.api.features.storagepool.client import find_pool
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, deleted
-from holdfast.api.phrases import join_first
 from holdfast.api.rpc.v1 import cluster_pb2
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.kinds import cells
 from holdfast.api.kinds.declaration import READ_VERBS, BuiltinKind, CacheIndexes, KindRules
 from holdfast.api.kinds.indexes import SERVICE
 from holdfast.api.kinds.kind import AGE, NAME, Column, field_column
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.federation.v1.federation_pb2 import FederationMember

@@ -11,8 +11,8 @@ import ipaddress
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.objects import node_network
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors

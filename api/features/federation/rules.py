@@ -11,7 +11,7 @@ from dataclasses import replace
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import codec, ip_families, names
+from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.features.federation import multicluster, placements
@@ -20,6 +20,8 @@ from holdfast.api.messages import set_defaults
 from holdfast.api.objects import labels, template_namespaces
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules import endpoints, services
+from holdfast.api.values import names
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.gateway import gateway, maintenance
 from holdfast.api.features.gateway.ingress import claims
@@ -12,6 +11,7 @@ from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, is_default
 from holdfast.api.objects import load_balancer_pool
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION, allowed
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

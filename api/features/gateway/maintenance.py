@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.gateway.gateway import MAINTENANCE_ANNOTATION
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.release_marks import DESCRIBED
-from holdfast.api.phrases import join_first
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta

@@ -3,7 +3,7 @@
 The rules follow Kubernetes' pkg/apis/networking/validation. What the built-in gateway makes of a
 valid Ingress is in `api.features.gateway.ingress`.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects.field_errors import IMMUTABLE
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.networking.v1 import networking_pb2 as networking

@@ -9,7 +9,7 @@ import hashlib
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.images.v1.images_pb2 import StoredImage

@@ -45,7 +45,7 @@ def _indexes() -> CacheIndexes:
 
 
 def _size(stored: StoredImage, _now: float) -> str:
-    from holdfast.api.phrases import size_text
+    from holdfast.system.text.phrases import size_text
 
     return size_text(sum(blob.size for blob in stored.spec.blobs))
 

@@ -12,8 +12,8 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-from holdfast.api import configured_mounts
 from holdfast.api.features.enrollment.cluster_settings import CONTROL_DIR
+from holdfast.system.files import configured_mounts
 
 OTHERS_WRITE = stat.S_IWGRP | stat.S_IWOTH
 _KEY_FILES = {

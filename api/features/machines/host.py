@@ -10,13 +10,15 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from holdfast.api import build_info, gateway_files, installed_programs
+from holdfast.api import build_info
 from holdfast.api.features.machines import file_systems, forecast, installed_files
 from holdfast.api.features.machines.spool import RequestSpool
 from holdfast.api.features.machines.volume_owners import VolumeOwners
+from holdfast.api.local import gateway_files
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus
-from holdfast.api.phrases import join_first, truncate
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
+from holdfast.system.packages import installed_programs
+from holdfast.system.text.phrases import join_first, truncate
 
 ROOT = Path("/")
 FULL_WITHIN_S = 86400.0

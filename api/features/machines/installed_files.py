@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from holdfast.api.atomic_files import is_lost
 from holdfast.api.features.enrollment.cluster_settings import CONTROL_DIR, FILE
 from holdfast.api.tls import credentials
+from holdfast.system.files.atomic_files import is_lost
 
 REQUESTS = CONTROL_DIR.with_name("machine") / "requests"
 _NODE_DIR = CONTROL_DIR.with_name("node")

@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron
 from holdfast.api.features.machines import machines, windows
 from holdfast.api.messages import set_defaults
+from holdfast.api.values import cron
 
 if TYPE_CHECKING:
     from holdfast.api.machines.v1.machines_pb2 import Machine, MaintenanceWindow

@@ -14,10 +14,10 @@ from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.api.machines.v1.machines_pb2 import MachineRequest
 from holdfast.api.rpc.v1.machine_reports_pb2 import ExecutorJournal
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 _Message = TypeVar("_Message", bound=Message)
 

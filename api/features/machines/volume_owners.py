@@ -21,9 +21,9 @@ from itertools import islice
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.api.features.machines.file_systems import OTHERS_WRITE
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 RECORD = "volume-owners.json"
 """The file in the node's directory that holds the samples."""

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime, time, timedelta
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron
+from holdfast.api.values import cron
 
 if TYPE_CHECKING:
     from holdfast.api.machines.v1.machines_pb2 import MaintenanceWindow

@@ -9,8 +9,8 @@ import math
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
 from holdfast.api.objects.network_access import NETWORKS, NetworkAccess, is_closed, parse_source
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork

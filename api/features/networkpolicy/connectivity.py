@@ -24,9 +24,9 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import selectors
-from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import baseline_policies, intorstring, network_policy
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
+from holdfast.system.network.ip_families import parse_address
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

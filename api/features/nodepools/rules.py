@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import names, quantity
 from holdfast.api.features.nodepools import pools
 from holdfast.api.objects import cost, labels
 from holdfast.api.objects.rules.cluster import validate_taints
+from holdfast.api.values import names, quantity
 
 if TYPE_CHECKING:
     from holdfast.api.nodepools.v1 import nodepools_pb2 as api

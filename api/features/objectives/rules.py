@@ -11,11 +11,12 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.api import names, selectors
+from holdfast.api import selectors
 from holdfast.api.errors import ApiError
 from holdfast.api.features.objectives import slo
 from holdfast.api.messages import set_defaults
 from holdfast.api.objects import cost, labels
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors

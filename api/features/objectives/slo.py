@@ -9,8 +9,8 @@ import re
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import times
 from holdfast.api.objects import surge
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

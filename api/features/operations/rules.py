@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.features.operations.operations import PODS_MAX
 from holdfast.api.objects import labels
 from holdfast.api.objects.pods.probes import SIGNALS
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors

@@ -11,7 +11,7 @@ from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeTable, Fields
 from holdfast.api.features.storagepool import disks, pools, progress
 from holdfast.api.kinds import cells
-from holdfast.api.phrases import join_first, size_text
+from holdfast.system.text.phrases import join_first, size_text
 
 if TYPE_CHECKING:
     from holdfast.api.describe.hooks import Describers

@@ -11,14 +11,15 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 
-from holdfast.api import phrases, quantity
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import rules
 from holdfast.api.features.storagepool.disruption import FAILED
 from holdfast.api.features.storagepool.pools import COPIES, PoolDiskState
 from holdfast.api.messages import remove_where
-from holdfast.api.phrases import size_text
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
+from holdfast.api.values import quantity
+from holdfast.system.text import phrases
+from holdfast.system.text.phrases import size_text
 
 NAMED_MAX = 10
 

@@ -30,7 +30,7 @@ def _disks_up(pool: StoragePool, _now: float) -> str:
 
 def _size_column(name: str, field: str) -> Column:
     def cell(pool: StoragePool, _now: float) -> str:
-        from holdfast.api.phrases import size_text
+        from holdfast.system.text.phrases import size_text
 
         status = pool.status
         return size_text(getattr(status.data, field)) if status.data.space else cells.NONE

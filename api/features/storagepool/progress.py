@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.features.storagepool import disks, disruption
 from holdfast.api.features.storagepool.pools import COPIES, PoolDiskState, PoolPhase
-from holdfast.api.phrases import join_first
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, StoragePool

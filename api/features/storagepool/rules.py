@@ -9,8 +9,8 @@ import posixpath
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import names, quantity
 from holdfast.api.features.storagepool import pools
+from holdfast.api.values import names, quantity
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors

@@ -8,10 +8,11 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import names, release
+from holdfast.api import release
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.features.upgrades.upgrades import UpgradeAction
 from holdfast.api.messages import set_defaults
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors

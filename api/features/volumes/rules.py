@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.messages import set_defaults
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors

@@ -11,9 +11,9 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import node_addresses
 from holdfast.api.kinds import cells
 from holdfast.api.kinds.kind import AGE, NAME, Column
+from holdfast.api.values import node_addresses
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

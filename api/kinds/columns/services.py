@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.kinds import cells
 from holdfast.api.kinds.kind import AGE, NAME, Column
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

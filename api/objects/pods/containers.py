@@ -2,7 +2,7 @@
 
 The module `spec` calls this one with the names of the pod's volumes.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -15,8 +15,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects.pods import resources, restarts
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

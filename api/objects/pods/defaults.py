@@ -15,7 +15,7 @@ from holdfast.api.objects import requests
 from holdfast.api.objects.pods.resources import HUGE_PAGES, is_pod_level
 from holdfast.api.objects.storage import claim_spec
 from holdfast.api.objects.storage.csi_migration import validation as cloud_rules
-from holdfast.api.sized_caches import sized_cache
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -1,6 +1,6 @@
 """Validation of probes and lifecycle hooks.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.name` reports that result as a field error, and also requires the value to be set.
 
 Pure module: no I/O, clock or randomness.
@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects import intorstring
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import names, quantity
 from holdfast.api.objects import requests
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import names, quantity
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from fractions import Fraction

@@ -17,9 +17,9 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import names
 from holdfast.api.objects.pods import sysctls, volume_options
 from holdfast.api.objects.pods.sysctls import SysctlNamespace
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -3,7 +3,7 @@
 Whether a machine supports a setting is for its node agent to check. Source: Kubernetes'
 pkg/apis/core/validation.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -15,10 +15,10 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import sysctls
 from holdfast.api.objects.pods.sysctls import SysctlNamespace
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors

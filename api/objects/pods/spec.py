@@ -1,6 +1,6 @@
 """Validation of a PodSpec, in a pod or in a template.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.objects.pods import (
     containers,
     ephemeral,
@@ -23,6 +22,7 @@ from holdfast.api.objects.pods import (
     security,
     volumes,
 )
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

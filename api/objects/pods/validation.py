@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects import field_support, first_request, metadata
 from holdfast.api.objects.field_errors import FieldErrors, combine
 from holdfast.api.objects.pods import containers, runtime_options
 from holdfast.api.objects.pods import spec as pod_spec
 from holdfast.api.objects.storage import fencing
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.errors import Cause

@@ -1,6 +1,6 @@
 """Validation of a pod's volumes: their sources, file paths and modes.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects import labels
 from holdfast.api.objects.pods import containers, resources
 from holdfast.api.objects.storage import claim_spec, claims, csi_migration
 from holdfast.api.objects.storage.csi_migration import validation as cloud_rules
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

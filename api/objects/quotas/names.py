@@ -7,9 +7,9 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api import names
 from holdfast.api.objects.pods.resources import HUGE_PAGES, QUOTA_PREFIX, is_extended
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import names
+from holdfast.system.structures.sized_caches import sized_cache
 
 QUOTAS = "resourcequotas"
 """The API resource of ResourceQuotas."""

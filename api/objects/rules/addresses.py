@@ -1,6 +1,6 @@
 """Validation of ServiceCIDRs and IPAddresses, after Kubernetes' pkg/apis/networking/validation.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -12,8 +12,8 @@ from __future__ import annotations
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.objects.field_errors import IMMUTABLE
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.networking.v1 import networking_pb2 as networking

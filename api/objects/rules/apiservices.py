@@ -2,7 +2,7 @@
 
 Source: pkg/apis/apiregistration in kube-aggregator.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -13,8 +13,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds, names
+from holdfast.api import kinds
 from holdfast.api.objects.webhook_client_config import HTTPS
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIService, APIServiceSpec

@@ -3,7 +3,7 @@
 The rules follow Kubernetes' pkg/apis/scheduling and pkg/apis/node. The registry applies a class to
 the pods that name it.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.name` reports that result as a field error, and also requires the value to be set.
 
 Pure module: no I/O, clock or randomness.
@@ -13,11 +13,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import set_defaults
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import placement, resources
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.node.v1 import node_pb2 as node

@@ -1,6 +1,6 @@
 """Defaulting and validation of Nodes, Namespaces, Leases and Events.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.objects import (
     external_ips,
     gateway_settings,
@@ -23,6 +22,7 @@ from holdfast.api.objects import (
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.labels import GATEWAY_SWITCH_ANNOTATION
 from holdfast.api.objects.pods.resources import parse_quantity
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.coordination.v1 import coordination_pb2 as coordination

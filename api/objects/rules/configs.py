@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.objects.field_errors import IMMUTABLE
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -2,7 +2,7 @@
 
 The rules follow Kubernetes' pkg/apis/storage/validation.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.messages import set_defaults
 from holdfast.api.objects import labels
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import resources
 from holdfast.api.objects.storage import claim_spec as spec_rules
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -3,7 +3,7 @@
 The rules follow Kubernetes' pkg/apis/discovery/validation, and ValidateEndpoints in
 pkg/apis/core/validation.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` reports that result as a field error.
 
 Pure module: no I/O, clock or randomness.
@@ -15,9 +15,9 @@ import ipaddress
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.objects.field_errors import IMMUTABLE
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import names
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -1,6 +1,6 @@
 """Defaulting and validation of FlowSchemas.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -12,8 +12,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, names
+from holdfast.api import identity
 from holdfast.api.objects.flowcontrol import ALL, EXEMPT
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.flowcontrol.v1 import flowcontrol_pb2 as flowcontrol

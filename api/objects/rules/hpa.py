@@ -3,7 +3,7 @@
 `minReplicas: 0` is always allowed, whereas Kubernetes needs the HPAScaleToZero feature gate.
 Source: Kubernetes' pkg/apis/autoscaling.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -15,10 +15,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names, quantity
 from holdfast.api.kinds.columns.hpa import SOURCES
 from holdfast.api.messages import set_defaults
 from holdfast.api.objects.pods import resources
+from holdfast.api.values import names, quantity
 
 if TYPE_CHECKING:
     from holdfast.api.autoscaling.v2 import autoscaling_pb2 as autoscaling

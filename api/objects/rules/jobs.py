@@ -1,6 +1,6 @@
 """Defaulting and validation of Jobs and CronJobs, after Kubernetes' pkg/apis/batch.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` reports that result as a field error.
 
 Pure module: no I/O, clock or randomness.
@@ -12,12 +12,13 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import cron, names, selectors
+from holdfast.api import selectors
 from holdfast.api.messages import copy_of, set_defaults
 from holdfast.api.objects import first_request, labels, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods import defaults, runtime_options
 from holdfast.api.objects.pods import spec as pod_spec
+from holdfast.api.values import cron, names
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

@@ -1,6 +1,6 @@
 """Defaulting and validation of LimitRanges. Source: Kubernetes' pkg/apis/core.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` reports that result as a field error.
 
 Pure module: no I/O, clock or randomness.
@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from fractions import Fraction
 from typing import TYPE_CHECKING
 
-from holdfast.api import names, quantity
 from holdfast.api.objects.pods import resources
 from holdfast.api.objects.quotas.names import name_error as quota_name_error
+from holdfast.api.values import names, quantity
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -12,10 +12,10 @@ from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.messages import set_defaults
 from holdfast.api.objects import baseline_policies, intorstring, labels, network_policy
 from holdfast.api.objects.network_policy import DOMAINS_ANNOTATION, EGRESS, INGRESS
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.networking.v1 import networking_pb2 as networking

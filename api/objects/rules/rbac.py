@@ -2,7 +2,7 @@
 
 Source: Kubernetes' pkg/apis/rbac/validation.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -14,9 +14,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.objects import labels
 from holdfast.api.objects.rbac_subjects import GROUP
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.objects.field_errors import FieldErrors

@@ -3,7 +3,7 @@
 The registry chooses the IP families and allocates cluster IPs and node ports after defaulting, and
 keeps those that are already set.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -15,11 +15,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families, names
-from holdfast.api.network_defaults import NODE_PORT_MAX, NODE_PORT_MIN
 from holdfast.api.objects import dns_service, intorstring, labels, stable_addresses, topology
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.rules.endpoints import validate_ip
+from holdfast.api.values import names
+from holdfast.api.values.network_defaults import NODE_PORT_MAX, NODE_PORT_MIN
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -3,7 +3,7 @@
 The rules follow Kubernetes' pkg/apis/core/validation (ValidatePersistentVolumeSpec,
 ValidatePersistentVolumeClaimSpec and their update rules) and pkg/apis/storage/validation.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` and `errors.name` report that result as a field error; `errors.name` also requires the
 value to be set.
 
@@ -15,7 +15,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names, quantity
 from holdfast.api.messages import copy_of, set_defaults
 from holdfast.api.objects import changes, requests
 from holdfast.api.objects.field_errors import IMMUTABLE
@@ -23,6 +22,7 @@ from holdfast.api.objects.pods import placement, volumes
 from holdfast.api.objects.storage import claim_spec as spec_rules
 from holdfast.api.objects.storage import claims, csi_migration, matching
 from holdfast.api.objects.storage.csi_migration import validation as cloud_rules
+from holdfast.api.values import names, quantity
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -2,7 +2,7 @@
 
 The rules follow defaults.go and validation.go in Kubernetes' pkg/apis/apps and pkg/apis/core.
 
-A syntax check such as those in `api.names` returns the violated rule, or "" for a valid value.
+A syntax check, as in `api.values.names`, returns the violated rule, or "" for a valid value.
 `errors.rule` reports that result as a field error.
 
 Pure module: no I/O, clock or randomness.
@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from holdfast.api import names, selectors
+from holdfast.api import selectors
 from holdfast.api.messages import copy_of, set_defaults
 from holdfast.api.objects import first_request, intorstring, labels, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
@@ -20,6 +20,7 @@ from holdfast.api.objects.pods import defaults, runtime_options
 from holdfast.api.objects.pods import spec as pod_spec
 from holdfast.api.objects.rules import storage
 from holdfast.api.objects.storage import claim_spec as claim_rules
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1 import apps_pb2 as apps

@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from holdfast.api import names, quantity
 from holdfast.api.kinds.columns.storage import ACCESS_MODES
 from holdfast.api.messages import set_defaults
 from holdfast.api.objects import labels, requests
 from holdfast.api.objects.pods.resources import parse_quantity
 from holdfast.api.objects.storage import claims
+from holdfast.api.values import names, quantity
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -18,7 +18,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects.storage import claims, directories, forgotten, replicated
-from holdfast.api.phrases import join_first
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -11,10 +11,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import quantity, selectors
+from holdfast.api import selectors
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import affinity
 from holdfast.api.objects.storage import claims
+from holdfast.api.values import quantity
 
 if TYPE_CHECKING:
     from fractions import Fraction

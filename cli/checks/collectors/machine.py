@@ -21,12 +21,12 @@ from importlib import metadata
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import installed_programs, outside_programs
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.collectors.runner import in_daemon_thread
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.program_table import GATEWAY, MachineRole
 from holdfast.runtime import endpoints
+from holdfast.system.packages import installed_programs, outside_programs
 
 SYSCTLS, CGROUPS = Path("/proc/sys"), Path("/sys/fs/cgroup")
 MODULES = {

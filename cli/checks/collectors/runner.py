@@ -12,10 +12,10 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeVar
 
-from holdfast.api import _subprocesses
 from holdfast.api.errors import ApiError
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import FactKey, UnknownFact
+from holdfast.system.process import subprocesses
 
 LIMIT_S = 20.0
 """The time limit of a collector. A busy machine can take seconds to start a Holdfast program."""
@@ -91,7 +91,7 @@ async def run_command(argv: list[str]) -> tuple[int, str]:
 
 def _run_blocking(argv: list[str]) -> tuple[int, str]:
     try:
-        result = _subprocesses.run(argv, timeout_s=COMMAND_S, merge_stderr=True)
+        result = subprocesses.run(argv, timeout_s=COMMAND_S, merge_stderr=True)
     except subprocess.TimeoutExpired:
         raise TimeoutError from None
     return result.returncode, result.stdout.strip()

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from holdfast.api import atomic_files, kubeconfig
+from holdfast.api import kubeconfig
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import plan, processes
@@ -20,6 +20,7 @@ from holdfast.cli.cluster import settings as settings_module
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.program_table import PROGRAMS, MachineRole
 from holdfast.cli.session import CONTROL_UNIT, LOCAL_KUBECONFIG, ClusterTarget
+from holdfast.system.files import atomic_files
 
 ROLES = {name: program.role for name, program in PROGRAMS.items()}
 

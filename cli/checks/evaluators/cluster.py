@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from holdfast.api import clocks
-from holdfast.api.member_rules import VoterCount, member_steps, new_cluster_step
-from holdfast.api.recovery_steps import Precondition, RecoveryStep, applicable
+from holdfast.api.advice import clocks
+from holdfast.api.advice.member_rules import VoterCount, member_steps, new_cluster_step
+from holdfast.api.advice.recovery_steps import Precondition, RecoveryStep, applicable
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.results import (
     CheckResult,

@@ -8,10 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import PurePath
 
-from holdfast.api import outside_programs
-from holdfast.api.kernel_modules import how_to_get_vxlan
-from holdfast.api.outside_programs import INSTALL_COMMAND, InstalledProgram
-from holdfast.api.recovery_steps import disk_usage_step
+from holdfast.api.advice.recovery_steps import disk_usage_step
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.evaluators.versions import parse_version
 from holdfast.cli.checks.results import (
@@ -24,6 +21,9 @@ from holdfast.cli.checks.results import (
     warning,
 )
 from holdfast.runtime import traits
+from holdfast.system.packages import outside_programs
+from holdfast.system.packages.kernel_modules import how_to_get_vxlan
+from holdfast.system.packages.outside_programs import INSTALL_COMMAND, InstalledProgram
 
 MIB, GIB = 1 << 20, 1 << 30
 MEMORY_MIN, MEMORY_GOOD = 512 * MIB, 1 * GIB

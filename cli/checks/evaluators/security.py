@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import PurePosixPath
 from shlex import quote
 
-from holdfast.api import times
 from holdfast.api.kinds.cells import duration
+from holdfast.api.values import times
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.facts import CertificateSubject
 from holdfast.cli.checks.results import CheckResult, failure, ok, problems_or, warning

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from holdfast.api import release
-from holdfast.api.member_rules import version_problems
+from holdfast.api.advice.member_rules import version_problems
 from holdfast.cli.checks import facts
 from holdfast.cli.checks.results import CheckResult, failure, problems_or, warning
 from holdfast.runtime import traits

@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import kinds, names, times
+from holdfast.api import kinds
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.alerts import alerts
 from holdfast.api.features.alerts.alerts import ALERTS, RECEIVERS, SILENCES, ResourcePair
+from holdfast.api.values import names, times
 from holdfast.cli import session
 from holdfast.cli.input import resource_args
 from holdfast.cli.output import reports

@@ -19,12 +19,12 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, remedies
-from holdfast.api.phrases import format_count, size_text
 from holdfast.cli import completers, programs, session
 from holdfast.cli.features.backups import repositories, resume, specs
 from holdfast.cli.output import printer
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
+from holdfast.system.text.phrases import format_count, size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupScheduleSpec, BackupSpec

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import kinds, phrases
+from holdfast.api import kinds
 from holdfast.api.client import Client
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.backups import backups, coverage, restores, standbys
@@ -26,6 +26,7 @@ from holdfast.cli.checks.results import (
     warning,
 )
 from holdfast.cli.features.backups import last_backup
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupSchedule

@@ -14,14 +14,15 @@ from typing import TYPE_CHECKING, BinaryIO
 
 import grpc
 
-from holdfast.api import atomic_files, grpc_status
+from holdfast.api import grpc_status
 from holdfast.api.backup.format import MAGIC
 from holdfast.api.backup.reader import BackupSummary, CorruptBackupError, summarize
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.api.tls.credentials import write_private
 from holdfast.cli.progress import StatusLine
+from holdfast.system.files import atomic_files
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator

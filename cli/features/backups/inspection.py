@@ -9,7 +9,7 @@ from typing import Any
 from holdfast.api.backup.reader import BackupSummary, CorruptBackupError, summarize
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.phrases import size_text
+from holdfast.system.text.phrases import size_text
 
 
 def inspect(path: Path) -> BackupSummary:

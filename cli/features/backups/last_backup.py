@@ -10,10 +10,10 @@ import asyncio
 import json
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
 from holdfast.api.objects.load_balancer_pool import NAMESPACE
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -11,15 +11,17 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import kinds, names, phrases
+from holdfast.api import kinds
 from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore.objects import RestoreScope
+from holdfast.api.values import names
 from holdfast.cli import confirmation, session, shared_flags
 from holdfast.cli.features.backups import repositories, resume
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.waits import duration_option
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.bulk.batching import BulkKey

@@ -6,7 +6,6 @@ import copy
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.api import phrases
 from holdfast.api.client import deleted_volumes
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.backups import backups, restores
@@ -15,6 +14,7 @@ from holdfast.api.features.backups.restore.plan import WRITES, RestoreAction, Re
 from holdfast.api.features.gateway import site_ca
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.objects.storage import claims
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

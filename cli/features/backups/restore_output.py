@@ -9,12 +9,12 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restore.objects import annotation, describe
 from holdfast.api.features.backups.restore.plan import RestoreAction, RestoreItem, RestorePlan
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import size_text
+from holdfast.api.values import times
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import codec, phrases
+from holdfast.api import codec
+from holdfast.api.advice.recovery_steps import shell_line
 from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.backups import backups, restores
@@ -23,8 +24,8 @@ from holdfast.api.features.backups.restore.plan import (
     unrestored_claims,
 )
 from holdfast.api.features.backups.restore.storage import is_being_restored
-from holdfast.api.recovery_steps import shell_line
 from holdfast.cli.progress import StatusLine
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

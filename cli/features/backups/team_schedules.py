@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import times
 from holdfast.api.backups.v1.backups_pb2 import BackupSchedule
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.kinds.cells import duration
-from holdfast.api.phrases import format_count
 from holdfast.api.rpc.v1.backups_pb2 import TeamScheduleChange, TeamScheduleRequest
+from holdfast.api.values import times
 from holdfast.cli import session
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

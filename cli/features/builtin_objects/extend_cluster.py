@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.escapes import printable
 from holdfast.api.features.builtin_objects import SERVICE
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

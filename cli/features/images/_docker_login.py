@@ -11,8 +11,8 @@ import os
 import subprocess
 from pathlib import Path
 
-from holdfast.api import atomic_files
 from holdfast.api.errors import ApiError, Reason
+from holdfast.system.files import atomic_files
 
 
 def daemon_directory(program: str) -> str:

@@ -20,8 +20,8 @@ from typing import IO
 
 import click
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
+from holdfast.system.process.concurrency import in_background
 
 BUILDERS = ("buildah", "podman", "docker")
 FAILURE_BYTES_MAX = 256 << 10

@@ -9,10 +9,10 @@ import os
 import re
 from collections.abc import Collection, Iterable
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.escapes import printable
+from holdfast.api.values import names
 from holdfast.cli.features.images import builders, dockerfiles
+from holdfast.system.text.escapes import printable
 
 NAMED_CONTEXTS = "additional_contexts"
 _BUILDAH_MIN = {

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.images import images
+from holdfast.api.values import names
 from holdfast.cli.features.images.push import ImagePusher
 from holdfast.cli.progress import StatusLine
 

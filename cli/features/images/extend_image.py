@@ -11,14 +11,16 @@ from urllib.parse import urlsplit
 
 import click
 
-from holdfast.api import atomic_files, kubeconfig, names
+from holdfast.api import kubeconfig
+from holdfast.api.advice.recovery_steps import shell_line
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.images import images
-from holdfast.api.recovery_steps import shell_line
+from holdfast.api.values import names
 from holdfast.cli import session
 from holdfast.cli.commands import image as image_command
 from holdfast.cli.features.images import _docker_login
 from holdfast.cli.session import ClusterTarget
+from holdfast.system.files import atomic_files
 
 if TYPE_CHECKING:
     import asyncio

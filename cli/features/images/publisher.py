@@ -15,12 +15,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
-from holdfast.api import names, phrases
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.escapes import printable
+from holdfast.api.values import names
 from holdfast.cli.features.images import builders, cache_keys, compatibility, contexts, dockerfiles
 from holdfast.cli.features.images.archives import ImageArchive, open_archive
 from holdfast.cli.progress import StatusLine
+from holdfast.system.text import phrases
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.cli.features.images.push import ImagePusher

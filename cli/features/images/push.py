@@ -21,16 +21,16 @@ import grpc
 import orjson
 
 from holdfast.api import grpc_status
-from holdfast.api.concurrency import read_ahead, uninterrupted
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.images import images, oci
 from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
-from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1 import image_store_pb2 as wire
 from holdfast.api.rpc.v1.image_store_pb2_grpc import ImageStoreStub
 from holdfast.cli import session
 from holdfast.cli.features.images.archives import ArchivedImage, ImageArchive
 from holdfast.cli.progress import StatusLine
+from holdfast.system.process.concurrency import read_ahead, uninterrupted
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from holdfast.api import escapes
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.cli import session, terminal
@@ -22,6 +21,7 @@ from holdfast.cli.features.log_search.cursor import LogCursor
 from holdfast.cli.input import resource_args
 from holdfast.cli.output.diagnosis import sanitize_line
 from holdfast.cli.streams import incomplete_logs, search_logs
+from holdfast.system.text import escapes
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from holdfast.api import host_addresses, ip_families, machine_identity, names
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.mount_table import _mounts_below
+from holdfast.api.local import machine_identity
 from holdfast.api.objects import conditions
+from holdfast.api.values import names
 from holdfast.cli.features.machines import (
     cluster_calls,
     host,
@@ -27,6 +27,8 @@ from holdfast.cli.features.machines import (
 from holdfast.cli.features.machines.installation import report
 from holdfast.cli.features.machines.quarantine import quarantine
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.system.files.mount_table import _mounts_below
+from holdfast.system.network import host_addresses, ip_families
 
 _KEPT = ("volumes", "seccomp", "lost+found", machine_identity.FILE, host_addresses.DETECTION_MARKER)
 _STEM_CHARACTERS_MAX = 56

@@ -6,13 +6,13 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import replace
 
-from holdfast.api import ip_families
+from holdfast.api.advice.member_rules import REMOVED
 from holdfast.api.client import Endpoint
 from holdfast.api.errors import ApiError
-from holdfast.api.member_rules import REMOVED
 from holdfast.api.rpc.v1.cluster_pb2 import ClusterStatusReply, Member
 from holdfast.cli.features.machines import cluster_calls
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.system.network import ip_families
 
 ANSWER_S = 5.0
 

@@ -17,10 +17,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import _subprocesses, apt
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines.machines import REBOOT, MachineRequestPhase, UpgradeTask
-from holdfast.api.phrases import truncate
+from holdfast.system.packages import apt
+from holdfast.system.process import subprocesses
+from holdfast.system.text.phrases import truncate
 
 if TYPE_CHECKING:
     from holdfast.api.features.machines.spool import RequestSpool
@@ -133,7 +134,7 @@ def reboot(_request: MachineRequest, attempt: ActionAttempt) -> str:
         return "the machine has rebooted"
     arguments = ["systemctl", "reboot"]
     with apt.excluded():  # An update of libc asks for the reboot before apt has finished.
-        done = _subprocesses.run(arguments)
+        done = subprocesses.run(arguments)
     if done.returncode > 0:  # A signal is the shutdown itself.
         raise ActionError("RebootRejected", f"systemctl reboot failed: {done.stderr.strip()}")
     time.sleep(SHUTDOWN_S)

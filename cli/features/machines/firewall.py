@@ -7,9 +7,9 @@ import json
 import shutil
 from pathlib import Path
 
-from holdfast.api import storage_files
 from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool.pools import DAEMON_PORTS, MONITOR_PORT
+from holdfast.api.local import storage_files
 from holdfast.api.objects.node_network import WIREGUARD_PORT
 from holdfast.cli.checks.results import CheckResult, failure, ok, warning
 from holdfast.cli.features.machines import layout, systemd

@@ -16,14 +16,15 @@ from enum import StrEnum
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import atomic_files, host_addresses
-from holdfast.api.atomic_files import Durability
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.package_files import ReleaseError
 from holdfast.api.tls import credentials
 from holdfast.cli.cluster.plan import BRIDGE
 from holdfast.cli.features.machines import layout, settings, systemd
 from holdfast.cli.features.machines.purge import PurgeError
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
+from holdfast.system.network import host_addresses
+from holdfast.system.packages.package_files import ReleaseError
 
 _LOCK = Path("/run/holdfast-install.lock")
 JOINING = layout.CONTROL_DIR / "joining.json"

@@ -11,11 +11,13 @@ import contextlib
 import os
 from pathlib import Path
 
-from holdfast.api import atomic_files, outside_programs, proxy_variables
-from holdfast.api.atomic_files import Durability
 from holdfast.api.errors import ApiError
 from holdfast.cli.features.machines import layout, purge, settings, system_services, systemd
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
+from holdfast.system.network import proxy_variables
+from holdfast.system.packages import outside_programs
 
 PROXY = layout.SETTINGS_DIR / "proxy.env"
 """It may hold a password, so the units name this file instead of having the variables."""

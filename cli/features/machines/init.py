@@ -13,8 +13,8 @@ from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.network.client import set_encryption
 from holdfast.api.features.network.cluster_network import MODES
-from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.api.tls import credentials
+from holdfast.api.values.network_defaults import POD_CIDR, SERVICE_CIDR
 from holdfast.cli import access
 from holdfast.cli.features.machines import (
     cluster_calls,

@@ -14,8 +14,6 @@ from pathlib import Path
 
 import click
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
@@ -37,6 +35,8 @@ from holdfast.cli.features.machines.cluster_calls import as_admin, as_node
 from holdfast.cli.features.machines.preflight import GATEWAY_PORTS
 from holdfast.cli.features.machines.quarantine import quarantine
 from holdfast.cli.features.machines.settings import MachineSettings, save
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 _FIRST_START, _TOKEN = (layout.SETTINGS_DIR / f"control.{name}" for name in ("first", "token"))
 """The files from which the control node's unit takes the arguments of its first start."""

@@ -14,7 +14,7 @@ from typing import Any, BinaryIO
 
 import click
 
-from holdfast.api import build_info, host_addresses, ip_families, times
+from holdfast.api import build_info
 from holdfast.api.client import Endpoint
 from holdfast.api.client.endpoint import is_external, nat_obstacle
 from holdfast.api.errors import ApiError, Reason, tolerating
@@ -22,6 +22,7 @@ from holdfast.api.features.enrollment.cluster_settings import FOR_CONTROL_NODES
 from holdfast.api.rpc.v1 import enrollment_pb2 as wire
 from holdfast.api.tls import bootstrap, credentials, tokens
 from holdfast.api.tls.tokens import JoinTarget
+from holdfast.api.values import times
 from holdfast.cli import members, session
 from holdfast.cli.features.machines import (
     cloned_state,
@@ -43,6 +44,7 @@ from holdfast.cli.features.machines.host import HostCommand
 from holdfast.cli.features.machines.preflight import PreflightOptions
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.program_table import MachineRole
+from holdfast.system.network import host_addresses, ip_families
 
 FILE_BYTES_MAX = 2 * tokens.TOKEN_CHARACTERS_MAX
 

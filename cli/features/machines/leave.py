@@ -14,11 +14,11 @@ from typing import Any
 
 import click
 
-from holdfast.api import machine_identity, storage_files
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment import removal
-from holdfast.api.machine_identity import MachineMatch
+from holdfast.api.local import machine_identity, storage_files
+from holdfast.api.local.machine_identity import MachineMatch
 from holdfast.api.objects import conditions
 from holdfast.api.rpc.v1.enrollment_pb2 import LeaveReply, LeaveRequest
 from holdfast.api.tls import credentials

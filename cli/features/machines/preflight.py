@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import host_addresses, release
+from holdfast.api import release
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.node_network import WIREGUARD_PORT
 from holdfast.cli.checks import facts, report
@@ -37,6 +37,7 @@ from holdfast.cli.checks.table import check_registry
 from holdfast.cli.features.machines import firewall, layout, system_services, systemd
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.program_table import MachineRole
+from holdfast.system.network import host_addresses
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.enrollment_pb2 import EnrollmentDescription

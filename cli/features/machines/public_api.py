@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 from typing import NamedTuple
 
-from holdfast.api import host_addresses, ip_families
 from holdfast.api.features.enrollment.cluster_settings import CONTROL_DIR
 from holdfast.cli.checks.collectors.runner import in_daemon_thread
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import CheckResult, HealthCheck, ok, warning
 from holdfast.cli.features.machines import host, layout
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.system.network import host_addresses, ip_families
 
 OPEN, CLOSE = (f"holdfast init --set public_api={value}" for value in ("true", "false"))
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import click
 
-from holdfast.api import atomic_files
 from holdfast.cli.features.machines import layout, purge
+from holdfast.system.files import atomic_files
 
 QUARANTINE = layout.DATA / "set-aside"
 

@@ -15,9 +15,11 @@ import sys
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
-from holdfast.api import _subprocesses, atomic_files, package_files
-from holdfast.api.package_files import MANIFEST, ReleaseError, ReleaseManifest
 from holdfast.cli.features.machines import system_packages
+from holdfast.system.files import atomic_files
+from holdfast.system.packages import package_files
+from holdfast.system.packages.package_files import MANIFEST, ReleaseError, ReleaseManifest
+from holdfast.system.process import subprocesses
 
 ROOT = Path("/opt/holdfast")
 CURRENT = "current"
@@ -193,7 +195,7 @@ def of_process(process: Path, root: Path = ROOT) -> set[str]:
 
 
 def _run(failure: str, *command: str | Path) -> None:
-    result = _subprocesses.run(command)
+    result = subprocesses.run(command)
     if result.returncode:
         reason = result.stderr.strip().partition("\n")[0]
         raise ReleaseError(f"{failure}: {reason or f'{command[0]} was interrupted'}")

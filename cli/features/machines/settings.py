@@ -12,14 +12,15 @@ from typing import Any
 
 import yaml
 
-from holdfast.api import atomic_files, ip_families
-from holdfast.api.atomic_files import Durability
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.enrollment.cluster_settings import PREFIX
 from holdfast.cli.cluster.settings import LocalClusterSettings, with_ranges
 from holdfast.cli.features.machines import layout
 from holdfast.cli.features.machines.settings_table import SETTINGS
 from holdfast.cli.program_table import GATEWAY, PROGRAMS, MachineRole
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
+from holdfast.system.network import ip_families
 
 FILE_BYTES_MAX = 1 << 20
 ADDRESSES = ("address", "ipv6_address")

@@ -12,8 +12,9 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from holdfast.api import ip_families, names
-from holdfast.api.network_defaults import POD_CIDR, SERVICE_CIDR
+from holdfast.api.values import names
+from holdfast.api.values.network_defaults import POD_CIDR, SERVICE_CIDR
+from holdfast.system.network import ip_families
 
 _Parser = Callable[[object], object]
 _TRUE, _FALSE = ("true", "yes", "on", "1"), ("false", "no", "off", "0")

@@ -22,10 +22,11 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import _subprocesses, atomic_files, ready
-from holdfast.api.atomic_files import Durability
-from holdfast.api.package_files import ReleaseError
 from holdfast.cli.features.machines import releases
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
+from holdfast.system.packages.package_files import ReleaseError
+from holdfast.system.process import ready, subprocesses
 
 GUARD = "holdfast-switch-guard.service"
 _ON_DEMAND = ("holdfast-gateway.service", "holdfast-storaged.service")
@@ -63,7 +64,7 @@ def _run(*command: str, timeout_s: float = 300.0) -> str:
     """Return the output of a command. Raises ReleaseError with its last line of errors."""
     shown = " ".join(command[:3])
     try:
-        result = _subprocesses.run(command, timeout_s=timeout_s)
+        result = subprocesses.run(command, timeout_s=timeout_s)
     except subprocess.TimeoutExpired:
         raise ReleaseError(f"`{shown}` did not end within {timeout_s:g} s") from None
     except OSError as error:

@@ -9,8 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 
-from holdfast.api import _subprocesses, apt, installed_programs, outside_programs
-from holdfast.api.package_files import ReleaseError, ReleaseManifest
+from holdfast.system.packages import apt, installed_programs, outside_programs
+from holdfast.system.packages.package_files import ReleaseError, ReleaseManifest
+from holdfast.system.process import subprocesses
 
 
 def ensure(manifest: ReleaseManifest) -> None:
@@ -28,7 +29,7 @@ def ensure(manifest: ReleaseManifest) -> None:
             ) from None
     providers = _providers()
     names = _names(",".join(manifest.packages))
-    _subprocesses.run(
+    subprocesses.run(
         ["apt-mark", "manual", *(providers[name] for name in names if name in providers)]
     )
 
@@ -45,7 +46,7 @@ def missing(relations: Iterable[str], providers: Mapping[str, str], *, is_node: 
 
 def _providers() -> dict[str, str]:
     """Return the installed package for each name that one has or provides."""
-    listing = _subprocesses.run(
+    listing = subprocesses.run(
         ["dpkg-query", "--show", "-f=${db:Status-Status},${Package},${Provides}\n"]
     )
     rows = [row[1:] for row in map(_names, listing.stdout.splitlines()) if row[0] == "installed"]

@@ -9,10 +9,10 @@ import re
 import tomllib
 from pathlib import Path
 
-from holdfast.api import atomic_files
-from holdfast.api.atomic_files import Durability
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.cli.features.machines import cni_plugins, systemd
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
 
 CONTAINERD_UNIT = "containerd.service"
 _CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from holdfast.api import _subprocesses
 from holdfast.api.errors import ApiError, Reason
+from holdfast.system.process import subprocesses
 
 START_S = 300
 _LOG_LINES = 50
@@ -19,7 +19,7 @@ def is_running() -> bool:
 
 def run(*command: str) -> str:
     """Run a command that must succeed, and return its standard output."""
-    result = _subprocesses.run(command)
+    result = subprocesses.run(command)
     if result.returncode:
         reason = (result.stderr.strip() or result.stdout.strip()).rpartition("\n")[2]
         raise ApiError(Reason.INTERNAL, f"`{' '.join(command[:3])}` failed: {reason}")

@@ -9,12 +9,12 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from holdfast.api import atomic_files, configured_mounts
-from holdfast.api.atomic_files import Durability
 from holdfast.api.features.enrollment.cluster_settings import PREFIX
 from holdfast.cli.features.machines import host_files, layout, purge, releases, systemd
 from holdfast.cli.features.machines.purge import EXECUTOR
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.system.files import atomic_files, configured_mounts
+from holdfast.system.files.atomic_files import Durability
 
 TEMPLATES = Path(__file__).with_name("templates")
 

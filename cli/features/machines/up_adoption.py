@@ -14,9 +14,7 @@ import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from holdfast.api import atomic_files
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.mount_table import _mounts_below
 from holdfast.cli.checks.collectors.machine import nearest_existing
 from holdfast.cli.cluster import orphans, teardown
 from holdfast.cli.cluster import settings as up_settings
@@ -24,6 +22,8 @@ from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.features.machines import layout, purge, system_services, systemd
 from holdfast.cli.features.machines.installation import report
 from holdfast.cli.programs import module_argv
+from holdfast.system.files import atomic_files
+from holdfast.system.files.mount_table import _mounts_below
 
 NODE = "node-1"
 """The name of the only node. The machine keeps it, because volumes are tied to it."""

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api.escapes import printable
 from holdfast.cli import completers, session
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -11,7 +11,6 @@ from typing import Any
 from holdfast.api.describe.table import format_table
 from holdfast.api.features.network.paths import MeasurementObstacle, find_blockage
 from holdfast.api.objects.node_network import BrokenPath
-from holdfast.api.phrases import format_count, join_first
 from holdfast.api.rpc.v1.network_paths_pb2 import MeasuredPath
 from holdfast.api.rpc.v1.network_pb2 import MeasureNetworkReply, PathEnd
 from holdfast.cli.checks.results import (
@@ -23,6 +22,7 @@ from holdfast.cli.checks.results import (
     skipped,
     warning,
 )
+from holdfast.system.text.phrases import format_count, join_first
 
 LOSS_PERCENT_MAX = 5
 """More loss than this is a warning. One lost probe of 20 is not."""

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api.escapes import printable
 from holdfast.api.features.network import client as networks
 from holdfast.api.features.network.cluster_network import MODES, NAME, RESOURCE, access_summary
 from holdfast.api.objects.network_access import NetworkAccess
-from holdfast.api.times import time_text
+from holdfast.api.values.times import time_text
 from holdfast.cli import session
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

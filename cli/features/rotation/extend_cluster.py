@@ -12,7 +12,6 @@ import click
 
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.escapes import printable
 from holdfast.api.features.rotation import rotations
 from holdfast.api.features.rotation.rotations import RotatedKey, RotationPhase
 from holdfast.cli import session
@@ -20,6 +19,7 @@ from holdfast.cli.features.rotation.extend_certificate import update_kubeconfig
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -42,7 +42,7 @@ _AFTER_CA = (
 @reports.flag
 async def certificates(client: Client, _target: ClusterTarget, as_json: bool) -> None:
     """List the cluster's own certificates and keys, and what their rotations wait for."""
-    from holdfast.api.times import time_text
+    from holdfast.api.values.times import time_text
 
     reply, rows = await _list(client), []
     if as_json:

@@ -11,13 +11,13 @@ import click
 import orjson
 
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.escapes import printable
 from holdfast.api.features.storagepool import client as pool_client
 from holdfast.api.features.storagepool import describe, disks, disruption, pools, progress
 from holdfast.api.objects.storage import claims, replicated
-from holdfast.api.phrases import join_first
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli import confirmation, session
+from holdfast.system.text.escapes import printable
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

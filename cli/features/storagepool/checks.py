@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.client import Client
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.escapes import printable
 from holdfast.api.features.storagepool import describe, pools, progress
 from holdfast.api.features.storagepool.client import find_pool
 from holdfast.cli.checks.objects import NOTICE, read_problems
 from holdfast.cli.checks.results import CheckResult, HealthCheck, failure, problems_or, warning
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail

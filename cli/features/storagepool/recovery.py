@@ -11,11 +11,11 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import client as pool_client
 from holdfast.api.features.storagepool import faults, recovery
 from holdfast.api.objects.storage import claims, csi, replicated
-from holdfast.api.phrases import format_count, join_first
 from holdfast.cli import confirmation, session, shared_flags
 from holdfast.cli.features.storagepool.changes import PoolChange, confirm
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.text.phrases import format_count, join_first
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.describe import layout
-from holdfast.api.escapes import printable
 from holdfast.api.features.storagepool import client as pool_client
 from holdfast.api.features.storagepool import describe, disks, pools, rules
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
@@ -20,6 +19,7 @@ from holdfast.cli.features.storagepool.changes import PoolChange
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

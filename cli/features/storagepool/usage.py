@@ -11,11 +11,9 @@ import click
 
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.escapes import printable
 from holdfast.api.features.storagepool import pools
 from holdfast.api.kinds import cells
 from holdfast.api.objects.storage.replicated import SHARED_PREFIX
-from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
     PoolUsageReply,
     PoolUsageRequest,
@@ -25,6 +23,8 @@ from holdfast.cli import session
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.text.escapes import printable
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -13,8 +13,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from holdfast.api import codec, kinds, storage_files
+from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.local import storage_files
 from holdfast.cli import programs, session
 from holdfast.cli.features.support.redaction import BundleRedactor
 from holdfast.cli.input import discovery

@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from holdfast.api.redaction import REDACTED, Redactor
+from holdfast.system.text.redaction import REDACTED, Redactor
 
 _WHOLE_KINDS = re.compile(
     "ClusterUpgrade|CronJob|CSI.*|DaemonSet|Deployment|EndpointSlice|Event|Gateway(Class)?"

@@ -11,12 +11,12 @@ from typing import BinaryIO
 
 import click
 
-from holdfast.api import atomic_files
 from holdfast.api.errors import ApiError
 from holdfast.cli import session
 from holdfast.cli.cluster import settings
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.files import atomic_files
 
 
 @click.command("support-bundle")

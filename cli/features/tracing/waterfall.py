@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api.escapes import printable
 from holdfast.api.identity import CONTROLLER_PREFIX
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace, TraceSpan

@@ -10,12 +10,12 @@ import click
 from holdfast.api.bulk.object_watch import follow_created
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.escapes import printable
 from holdfast.api.features.machines import machines
 from holdfast.api.features.upgrades import plan, upgrades
 from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase
-from holdfast.api.phrases import format_count, join_first
 from holdfast.cli.output import reports
+from holdfast.system.text.escapes import printable
+from holdfast.system.text.phrases import format_count, join_first
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -11,12 +11,13 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
-from holdfast.api import downloads, package_files
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.upgrades.upgrades import CHUNK_BYTES, PACKAGE_BYTES_MAX, SERVICE
-from holdfast.api.package_files import ReleaseError, ReleaseManifest
 from holdfast.api.rpc.v1 import upgrades_pb2 as wire
+from holdfast.system.network import downloads
+from holdfast.system.packages import package_files
+from holdfast.system.packages.package_files import ReleaseError, ReleaseManifest
 
 SILENCE_S = 30.0
 """How long a web server may send nothing."""

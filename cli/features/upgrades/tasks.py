@@ -21,7 +21,6 @@ from holdfast.api.features.machines import machines
 from holdfast.api.features.machines.machines import UpgradeTask
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.objects import readiness
-from holdfast.api.package_files import ReleaseError
 from holdfast.api.tls import credentials
 from holdfast.cli import quorum
 from holdfast.cli.features.backups import download
@@ -29,6 +28,7 @@ from holdfast.cli.features.machines import layout, purge, releases, settings, sy
 from holdfast.cli.features.machines.executor import ActionAttempt, ActionError
 from holdfast.cli.features.machines.switch import ReleaseSwitcher
 from holdfast.cli.features.upgrades import packages
+from holdfast.system.packages.package_files import ReleaseError
 
 if TYPE_CHECKING:
     from holdfast.api.machines.v1.machines_pb2 import MachineRequest

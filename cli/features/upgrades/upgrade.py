@@ -191,8 +191,8 @@ def switch_(release: str) -> None:
     Use it to repair a machine that a rollback cannot reach. If the current release is broken, run
     it as /opt/holdfast/RELEASE/bin/holdfast.
     """
-    from holdfast.api.package_files import ReleaseError
     from holdfast.cli.features.machines import releases, switch
+    from holdfast.system.packages.package_files import ReleaseError
 
     if release not in (installed := releases.installed()):
         message = f'there is no release "{release}" in {releases.ROOT}'

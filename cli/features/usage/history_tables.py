@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable, Sequence
 
 from holdfast.api.describe.table import Table, format_table
 from holdfast.api.kinds import cells
-from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
 from holdfast.cli.features.usage.tables import UNKNOWN
+from holdfast.system.text.phrases import size_text
 
 _BARS = "▁▂▃▄▅▆▇█"
 _GRAPHS = ["CPU", "MEMORY"]

@@ -11,12 +11,12 @@ from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.network_policy import RESOURCE as POLICIES
 from holdfast.api.objects.rbac_subjects import BINDINGS
-from holdfast.api.phrases import join_first
 from holdfast.api.podsecurity.levels import BASELINE, PRIVILEGED
 from holdfast.api.users import bindings, operations
 from holdfast.api.users.confinement import ENFORCE, POLICY_NAME, TeamNamespace
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import CheckResult, HealthCheck, problems_or, skipped, warning
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.cli.checks.table import CheckRegistry

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects import port_grants, readiness
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.cli import confirmation, session
 from holdfast.cli.output import reports
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

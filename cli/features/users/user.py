@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import codec, kubeconfig, names, times, users
+from holdfast.api import codec, kubeconfig, users
 from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec, TokenRequestStatus
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kubeconfig import files
 from holdfast.api.users import bindings, operations
+from holdfast.api.values import names, times
 from holdfast.cli import completers, session, waits
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget

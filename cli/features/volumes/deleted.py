@@ -18,9 +18,9 @@ from holdfast.api.kinds.cells import duration
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects.storage import claims, deleted, matching
 from holdfast.api.objects.storage.deleted import DeletionState
-from holdfast.api.phrases import join_first
 from holdfast.cli import session
 from holdfast.cli.output import reports
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -13,12 +13,12 @@ import click
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.volumes import moves
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import join_first
 from holdfast.cli import completers, confirmation, session, shared_flags
 from holdfast.cli.output import reports
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client

@@ -19,9 +19,9 @@ import jwt
 import orjson
 import structlog
 
-from holdfast.api.http import client
 from holdfast.control.access.oidc.claims import token_error
 from holdfast.control.access.oidc.settings import OidcIssuer
+from holdfast.system.http import client
 
 WELL_KNOWN = "/.well-known/openid-configuration"
 FETCH_S = 5.0

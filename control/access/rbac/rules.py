@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from holdfast.api.rbac.v1 import rbac_pb2 as rbac
-from holdfast.api.sized_caches import sized_cache
+from holdfast.system.structures.sized_caches import sized_cache
 
 ALL = "*"
 CACHE_SIZE = 1024

@@ -14,7 +14,7 @@ from datetime import date
 from math import ceil
 from typing import ClassVar
 
-from holdfast.api import names
+from holdfast.api.values import names
 from holdfast.control.cel.errors import EvaluationError
 from holdfast.control.cel.functions.library import CelLibrary
 from holdfast.control.cel.functions.networks import url

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 from typing import ClassVar
 
-from holdfast.api import quantity as quantities
+from holdfast.api.values import quantity as quantities
 from holdfast.control.cel.errors import EvaluationError
 from holdfast.control.cel.functions.library import CelLibrary, traversal_cost
 from holdfast.control.cel.types import CelType

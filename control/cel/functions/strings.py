@@ -12,7 +12,6 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.sized_caches import sized_cache
 from holdfast.control.cel.errors import BudgetError, EvaluationError
 from holdfast.control.cel.functions.library import (
     CelLibrary,
@@ -22,6 +21,7 @@ from holdfast.control.cel.functions.library import (
     traversal_cost,
 )
 from holdfast.control.cel.values import Value, size
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     import re2

@@ -15,7 +15,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import multimaps
 from holdfast.api.crd.definitions import CLEANUP_FINALIZER, CRD_RESOURCE, ESTABLISHED
 from holdfast.api.kinds import CUSTOM
 from holdfast.api.messages import copy_of
@@ -32,6 +31,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.updates import remove_finalizer, status_writes
 from holdfast.control.registry.intents import Intent
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.apiextensions.v1 import apiextensions_pb2 as wire

@@ -17,7 +17,6 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import multimaps
 from holdfast.api.csi.v1 import csi_pb2 as wire
 from holdfast.api.objects.storage import claims, csi, csi_migration
 from holdfast.api.objects.storage.sidecars import Sidecar
@@ -35,6 +34,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate

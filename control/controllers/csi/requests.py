@@ -11,9 +11,9 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import quantity
 from holdfast.api.csi.v1 import csi_pb2 as wire
 from holdfast.api.objects.storage import claims, csi, csi_migration, matching
+from holdfast.api.values import quantity
 from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
 from holdfast.control.controllers.registration import registered
 

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects.storage import csi
+from holdfast.api.values import names
 from holdfast.control.access.node_authorizer import may_label
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
-from holdfast.api.backoff import backoff_s
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import dependencies, events, last_good, readiness
@@ -42,6 +41,7 @@ from holdfast.control.controllers.supervision import (
     set_rollout_condition,
 )
 from holdfast.control.controllers.updates import key_of, status_writes
+from holdfast.system.process.backoff import backoff_s
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import codec, kinds, names
+from holdfast.api import codec, kinds
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
@@ -28,6 +28,7 @@ from holdfast.api.objects import (
     templates,
 )
 from holdfast.api.objects.labels import LAST_APPLIED
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

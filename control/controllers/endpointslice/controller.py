@@ -13,12 +13,12 @@ from collections.abc import Iterable, Mapping
 from itertools import product
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families, kinds
+from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.kinds.indexes import NODE
 from holdfast.api.objects import events, intorstring, owners, service_proxy, topology
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers.endpointslice import hints, slices
 from holdfast.control.controllers.endpointslice.members import ServiceMember, ServiceMembers
 from holdfast.control.controllers.reconcile import (
@@ -33,6 +33,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate

@@ -12,11 +12,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import ip_families, multimaps
 from holdfast.api.objects import kept_pods, readiness, unreachable
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.api.objects.rules.endpoints import endpoint_ip
+from holdfast.system.network import ip_families
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families, kinds
+from holdfast.api import kinds
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.objects import owners
 from holdfast.api.objects.labels import LAST_APPLIED
@@ -40,6 +40,7 @@ from holdfast.control.controllers.reconcile import (
 )
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.autoscaling.v1 import autoscaling_pb2 as scales
 from holdfast.api.autoscaling.v2 import autoscaling_pb2 as autoscaling
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, readiness, scrape_annotations
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers.hpa import (
     metrics,
     normalization,

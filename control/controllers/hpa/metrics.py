@@ -12,12 +12,13 @@ import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import quantity, selectors
+from holdfast.api import selectors
 from holdfast.api.autoscaling.v2 import autoscaling_pb2 as autoscaling
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import requests, scrape_annotations
 from holdfast.api.objects.requests import CPU, MEMORY
 from holdfast.api.objects.rules.hpa import REQUEST_RATE_METRIC
+from holdfast.api.values import quantity
 from holdfast.control.controllers.hpa import replica_calculator, request_rate, targets
 from holdfast.control.controllers.hpa.replica_calculator import (
     HpaTolerance,

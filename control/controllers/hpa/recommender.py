@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import quantity
 from holdfast.api.autoscaling.v2 import autoscaling_pb2 as autoscaling
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import is_true, set_condition, set_count
+from holdfast.api.values import quantity
 from holdfast.control.controllers.hpa import metrics, normalization, request_rate
 from holdfast.control.controllers.hpa.metrics import HpaContext, MetricFailedError, ReplicaProposal
 from holdfast.control.controllers.hpa.normalization import ReplicaBounds, ScaleHistory

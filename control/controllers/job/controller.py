@@ -15,12 +15,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import kinds, multimaps, selectors
+from holdfast.api import kinds, selectors
 from holdfast.api.batch.v1 import batch_pb2 as batch
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import dependencies, events, owners, readiness
 from holdfast.api.objects.conditions import set_count
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers.job import completion, earlier_runs, parallelism, pods, tracking
 from holdfast.control.controllers.job.tracking import JobSnapshot
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
@@ -39,6 +39,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.controllers.updates import update_object
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

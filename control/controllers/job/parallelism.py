@@ -12,9 +12,9 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api.backoff import backoff_s
 from holdfast.control.controllers.job import indexes, pods
 from holdfast.control.controllers.job.tracking import JobSnapshot
+from holdfast.system.process.backoff import backoff_s
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage import claims, directories, matching, replicated, size_limits
 from holdfast.api.objects.storage.directories import DirectoryState
+from holdfast.api.values import quantity
 
 if TYPE_CHECKING:
     from holdfast.api.storage.v1 import storage_pb2 as storage

@@ -13,12 +13,12 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.alerts import alerts, rules
 from holdfast.api.features.alerts.alerts import ALERTS, AnyAlert, AnyReceiver
 from holdfast.api.identity import for_controller
-from holdfast.api.ip_families import host_port
 from holdfast.api.objects import conditions
 from holdfast.control.features.alerts.sender.protocol import AddressPolicy, SendError
 from holdfast.control.registry.intents import Intent
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
+from holdfast.system.network.ip_families import host_port
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -15,9 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from holdfast.api.alerts.v1.alerts_pb2 import AlertDelivery
-from holdfast.api.backoff import backoff_s
 from holdfast.api.client import Client, Endpoint
-from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError
 from holdfast.api.features.alerts.alerts import ALERTS, AnyAlert, AnyReceiver
 from holdfast.control.features.alerts import machine, notifications
@@ -25,6 +23,8 @@ from holdfast.control.features.alerts.context import STORE_TIMEOUT_S, AlertConte
 from holdfast.control.features.alerts.machine import OwedNotification
 from holdfast.control.features.alerts.process import start_sender
 from holdfast.control.features.alerts.sender.protocol import SEND_TIMEOUT_S, SendOrder, SendResult
+from holdfast.system.process.backoff import backoff_s
+from holdfast.system.process.concurrency import shield
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.api import codec, names
+from holdfast.api import codec
 from holdfast.api.alerts.v1.alerts_pb2 import AlertSilenceSpec
 from holdfast.api.errors import Reason
 from holdfast.api.features.alerts import actions, alerts
+from holdfast.api.values import names
 from holdfast.control.dashboard.extensions import DashboardExtensions
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import blaming, check_fields, form_error

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import phrases
 from holdfast.api.alerts.v1.alerts_pb2 import AlertSpec
 from holdfast.api.errors import Reason
-from holdfast.api.escapes import printable
 from holdfast.api.features.alerts.alerts import ALERTS, RECEIVERS, SILENCES
-from holdfast.api.side_work import log_failure
 from holdfast.control.features.alerts import machine
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.timeslice import Slices
+from holdfast.system.process.side_work import log_failure
+from holdfast.system.text import phrases
+from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.features.alerts import alerts
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.planning.diagnosis.result import Diagnosis
 
 if TYPE_CHECKING:

@@ -8,13 +8,13 @@ from __future__ import annotations
 from urllib.parse import urlencode
 
 from holdfast.api.alerts.v1.alerts_pb2 import AlertConfigurationSpec
-from holdfast.api.escapes import printable
 from holdfast.api.features.alerts import alerts
 from holdfast.api.kinds.cells import duration
-from holdfast.api.redaction import redact_credentials
-from holdfast.api.times import time_text
+from holdfast.api.values.times import time_text
 from holdfast.control.features.alerts.machine import OwedNotification
 from holdfast.control.features.alerts.sender.protocol import AlertNotification
+from holdfast.system.text.escapes import printable
+from holdfast.system.text.redaction import redact_credentials
 
 _FIELDS = ("resource", "kind", "namespace", "name", "reason", "cause", "step", "command")
 

@@ -7,17 +7,17 @@ import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.backoff import backoff_s
 from holdfast.api.features.alerts import alerts
 from holdfast.api.features.alerts.alerts import ALERTS, RECEIVERS
 from holdfast.api.objects import conditions
-from holdfast.api.side_work import log_failure
 from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.alerts import machine
 from holdfast.control.features.alerts.courier import TAKEOVER_S, AlertCourier
 from holdfast.control.features.alerts.sender.protocol import SendError
 from holdfast.control.informer import subscribed, wait_until
 from holdfast.control.registry.intents import Intent
+from holdfast.system.process.backoff import backoff_s
+from holdfast.system.process.side_work import log_failure
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate

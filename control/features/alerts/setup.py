@@ -9,12 +9,12 @@ import grpc
 
 from holdfast.api.errors import not_found
 from holdfast.api.features.alerts.alerts import ALERTS, RECEIVERS
-from holdfast.api.imports import preload
 from holdfast.api.rpc.v1.alerts_pb2 import TestReceiverReply, TestReceiverRequest
 from holdfast.control.access import authorize
 from holdfast.control.audit import recording
 from holdfast.control.informer import wait_until
 from holdfast.control.rpc.interceptors import leader_only, unary
+from holdfast.system.process.imports import preload
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity

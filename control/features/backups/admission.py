@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.backups import backups, restores, standbys
@@ -23,6 +22,7 @@ from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.objects import conditions
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.storage import claims
+from holdfast.api.values import names
 from holdfast.control.access.authorization import decide
 from holdfast.control.features.backups import protection
 from holdfast.control.registry.drafts import RequestContext

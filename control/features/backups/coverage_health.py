@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.backups import backups, coverage
 from holdfast.api.objects.storage import claims
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.api.values import times
 from holdfast.control.features.backups import schedule_health
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis

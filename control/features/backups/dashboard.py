@@ -6,7 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.features.backups import backups
-from holdfast.api.searches import RowSearch
+from holdfast.api.selectors.searches import RowSearch
 from holdfast.control.dashboard.calls import stream_replies
 from holdfast.control.dashboard.extensions import DashboardExtensions
 from holdfast.control.dashboard.fields import JsonFields

@@ -8,14 +8,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.backups import backups, remedies, restores, standbys
 from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.features.backups.standbys import StandbyReason
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import format_count
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.backups import (
     coverage_health,
     hooks,
@@ -29,6 +28,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext, format
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.store.commands import Key
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import (

@@ -11,7 +11,6 @@ import itertools
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.backoff import backoff_s
 from holdfast.api.errors import Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.backups import BackupHookState
@@ -20,6 +19,7 @@ from holdfast.control.features.backups import hooks
 from holdfast.control.features.backups.hooks import AFTER, BEFORE
 from holdfast.control.features.backups.progress import BackupFailedError
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.process.backoff import backoff_s
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupHook, BackupHookStatus

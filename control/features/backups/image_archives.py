@@ -16,10 +16,10 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore.objects import RESTORED_FROM
 from holdfast.api.features.images import images, oci
-from holdfast.api.phrases import join_first
 from holdfast.control.features.backups import access, manifest
 from holdfast.control.features.backups.repository import OpenedRepository
 from holdfast.control.features.images.store import BlobStore, with_digest
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

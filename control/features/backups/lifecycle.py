@@ -10,12 +10,13 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron, kinds, times
+from holdfast.api import kinds
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.backups import backup_retention, backups
 from holdfast.api.features.backups.backups import BackupPhase
 from holdfast.api.objects import conditions, events
+from holdfast.api.objects.event_correlator import RecordedEvent
+from holdfast.api.values import cron, times
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
     NOTHING,

@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore.objects import RESTORED_FROM
@@ -20,7 +21,6 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import configuration, references
 from holdfast.api.objects.pods.sources import SECRETS, source_uses
 from holdfast.api.objects.storage import claims
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, hint_of

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restore import choice
 from holdfast.api.kinds.columns.storage import node_of
@@ -16,7 +17,6 @@ from holdfast.api.kinds.indexes import CLAIM
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, deleted, directories
 from holdfast.api.objects.storage.deleted import ReclaimOutcome
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.backups.lost_objects import offer_steps
 from holdfast.control.planning import pod_problems
 

@@ -14,12 +14,12 @@ import re
 
 import orjson
 
-from holdfast.api import names
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.codec.decode import from_json
 from holdfast.api.codec.encode import to_json
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups.backups import BackupPhase
+from holdfast.api.values import names
 
 FILE_NAME = "backup.json"
 TAG = "manifest"

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron, times
 from holdfast.api.features.backups import backup_retention, backups, restores
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import format_count
+from holdfast.api.values import cron, times
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
 from holdfast.control.planning.simulation.provisioners import SimulatedProvisioner
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import BackupSchedule

@@ -14,18 +14,18 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.backoff import backoff_s
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.restores import RestoreReason
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeRestore, VolumeTask, VolumeTaskUpdate
 from holdfast.control.controllers.reconcile import ClusterView, Decision, EventHandler, ReconcileKey
 from holdfast.control.controllers.runner import ControllerRunner
 from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.backups import access, populate_helpers, populate_steps
 from holdfast.control.features.backups.populate_steps import FillOrder, FillReport
+from holdfast.system.process.backoff import backoff_s
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

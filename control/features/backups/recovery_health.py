@@ -8,11 +8,11 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore import resumption
 from holdfast.api.objects.storage.claims import CLAIMS
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.backups import lost_volumes, ownership, team_rules
 
 if TYPE_CHECKING:

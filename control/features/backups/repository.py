@@ -18,13 +18,13 @@ from collections.abc import (
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups.restic import layout
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.features.backups.restic.repository import Restic, ResticSnapshot
 from holdfast.control.features.backups import archive, manifest, repository_mounts
 from holdfast.control.features.backups.archive import ArchiveDecoder, ArchivedObject
+from holdfast.system.process.concurrency import in_background
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

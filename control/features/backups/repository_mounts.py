@@ -11,8 +11,8 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
-from holdfast.api import mount_table
-from holdfast.api.mount_table import MountEntry
+from holdfast.system.files import mount_table
+from holdfast.system.files.mount_table import MountEntry
 
 MOUNT_FOLDERS = (Path("/mnt"), Path("/media"), Path("/run/media"))
 """The directories that by convention hold only mount points."""

@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backup_damage, backups
 from holdfast.api.features.backups.backups import BackupPhase, BackupSkipReason
@@ -33,7 +32,6 @@ from holdfast.api.features.images import images
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeBackupResult, VolumeTask, VolumeTaskUpdate
 from holdfast.control.access import decide
 from holdfast.control.features.backups import (
@@ -55,6 +53,8 @@ from holdfast.control.features.backups.progress import BackupFailedError, Backup
 from holdfast.control.features.backups.repository import prepared_commit
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
+from holdfast.system.process.concurrency import in_background
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import (

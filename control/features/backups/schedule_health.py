@@ -11,10 +11,10 @@ import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.backups import backups, remedies
 from holdfast.api.features.backups.backups import BackupPhase
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.api.values import cron
 from holdfast.control.features.backups import team_rules
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

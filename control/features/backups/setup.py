@@ -8,7 +8,6 @@ from functools import partial
 import grpc
 from prometheus_client.metrics_core import Metric
 
-from holdfast.api import imports
 from holdfast.api.images.v1.images_pb2 import StoredImage
 from holdfast.control.cluster.manager import (
     ControlManager,
@@ -22,6 +21,7 @@ from holdfast.control.features.backups.relay.agents import RelayingAgents
 from holdfast.control.features.backups.service import RepositoryBackupsService
 from holdfast.control.features.images.component import ImageComponent
 from holdfast.control.sessions.volume_tasks import VolumeAgents
+from holdfast.system.process import imports
 
 
 def register(manager: ControlManager) -> None:

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import shell_line
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore import resumption
 from holdfast.api.objects.storage.claims import CLAIMS
-from holdfast.api.recovery_steps import shell_line
 from holdfast.control.features.backups import ownership, schedule_health, team_rules
 
 if TYPE_CHECKING:

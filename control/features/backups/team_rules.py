@@ -12,12 +12,12 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron
 from holdfast.api.backups.v1.backups_pb2 import Backup, BackupSchedule, BackupSpec
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.features.backups import backups, rules
 from holdfast.api.identity import Identity
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.values import cron
 from holdfast.control.features.backups.admission import SET_BY, permission_problem
 
 if TYPE_CHECKING:

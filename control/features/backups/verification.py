@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.objects import conditions
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupStatus

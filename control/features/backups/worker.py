@@ -13,8 +13,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.backoff import next_backoff_s
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backup_retention, backups
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
@@ -22,6 +20,8 @@ from holdfast.api.objects import conditions
 from holdfast.control.features.backups import catalog
 from holdfast.control.features.backups.lifecycle import IN_USE_RECHECK_S, deletion, event
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.process.backoff import next_backoff_s
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup, BackupRepository

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.features.backups.backups import LOST_RESOURCES
 from holdfast.api.features.builtin_objects import STORAGE_GROUP
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects.storage import claims
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.backups import lost_objects
 from holdfast.control.features.builtin_objects import losses
 from holdfast.control.features.builtin_objects.keeper import BuiltinObjectsController

@@ -11,11 +11,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds, names
+from holdfast.api import kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.features.backups.backups import LOST_RESOURCES
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.identity import CONTROLLER_PREFIX
+from holdfast.api.values import names
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import ClusterView, Decision, EventHandler, ReconcileKey
 from holdfast.control.store.commands import Key

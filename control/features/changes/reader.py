@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.objects import references
 from holdfast.api.objects.pods import sources
 from holdfast.api.rpc.v1 import changes_pb2 as wire
-from holdfast.api.searches import RowSearch
+from holdfast.api.selectors.searches import RowSearch
 from holdfast.control.features.changes import rows
 from holdfast.control.features.changes.rows import HistoryRow
 from holdfast.control.timeslice import Slices, collect

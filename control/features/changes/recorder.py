@@ -17,17 +17,17 @@ from typing import TYPE_CHECKING, Any
 
 import structlog
 
-from holdfast.api.concurrency import shield, wait_for_event
 from holdfast.api.objects import conditions, rollouts
-from holdfast.api.redaction import redact_credentials
 from holdfast.api.rpc.v1 import changes_pb2 as wire
-from holdfast.api.side_work import log_failure
 from holdfast.control.features.changes import backlog, differences, rows
 from holdfast.control.features.changes.backlog import ChangeBacklog, QueuedWrite
 from holdfast.control.features.changes.rows import ChangeSeries, HistoryRow
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.process.concurrency import shield, wait_for_event
+from holdfast.system.process.side_work import log_failure
+from holdfast.system.text.redaction import redact_credentials
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache

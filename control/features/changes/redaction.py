@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.redaction import is_secret_name, may_hold_credential
+from holdfast.system.text.redaction import is_secret_name, may_hold_credential
 
 __all__ = ["is_secret", "is_secret_name"]
 

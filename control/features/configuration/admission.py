@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import identity
 from holdfast.api.errors import invalid
-from holdfast.api.features.applications import stops
 from holdfast.api.messages import ApiObject
 from holdfast.api.objects import configuration, last_good, reloader
 from holdfast.api.objects.configuration import COPY_OF, RECORD, ROLL_ON_CHANGE, PendingChange
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.applications.model import stops
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, kinds, multimaps
+from holdfast.api import identity, kinds
 from holdfast.api.objects import configuration, events, last_good, release_marks, rollouts
 from holdfast.api.objects.configuration import (
     RECORD,
@@ -42,6 +42,7 @@ from holdfast.control.features.configuration import bindings, pins
 from holdfast.control.features.configuration.bindings import REPLICA_SETS
 from holdfast.control.features.configuration.copies import CopySet, origin_of
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import ConfigMap, Secret

@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.core.v1.core_pb2 import Pod, PodSpec
 from holdfast.api.errors import invalid
-from holdfast.api.features.applications import stops
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.messages import ApiObject, copy_of
 from holdfast.api.objects import affinity, dependencies, owners, rollouts
 from holdfast.api.objects.dependencies import DEPENDS_ON, STATUS, DependencyNode, DependencyStatus
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods.mirrors import MIRROR
+from holdfast.applications.model import stops
 from holdfast.control.access.authorization import decide
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.dependencies.lookup import CachedNamespace

@@ -15,8 +15,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, kinds, multimaps
-from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api import identity, kinds
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.kinds.indexes import SERVICE_LABEL
 from holdfast.api.messages import ApiObject, copy_of, remove_where
@@ -31,6 +30,7 @@ from holdfast.api.objects.dependencies import (
     Dependency,
     DependencyStatus,
 )
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -44,6 +44,7 @@ from holdfast.control.controllers.registration import ControllerRegistration, Co
 from holdfast.control.controllers.updates import update_object
 from holdfast.control.features.dependencies.lookup import CachedNamespace
 from holdfast.control.registry.intents import Intent
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod

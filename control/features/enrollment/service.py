@@ -15,20 +15,21 @@ import grpc
 import orjson
 import structlog
 
-from holdfast.api import build_info, ip_families
+from holdfast.api import build_info
 from holdfast.api.client import Client
 from holdfast.api.client.endpoint import in_preferred_order
-from holdfast.api.concurrency import TaskSet, shield
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment import cluster_settings
 from holdfast.api.identity import Identity
-from holdfast.api.imports import preload
 from holdfast.api.rpc.v1 import enrollment_pb2 as wire
 from holdfast.control.access.join_limiter import JoinRateLimiter
 from holdfast.control.config import RAFT_STORE
 from holdfast.control.rpc.access import address_of, peer_identity
 from holdfast.control.rpc.interceptors import leader_only, unary
 from holdfast.control.store import formats
+from holdfast.system.network import ip_families
+from holdfast.system.process.concurrency import TaskSet, shield
+from holdfast.system.process.imports import preload
 
 if TYPE_CHECKING:
     from holdfast.control.cluster.manager import ControlManager, RpcGuards

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.federation import federation
 from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES
-from holdfast.api.ip_families import IpRange
 from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
 from holdfast.api.objects.rules.addresses import CIDRS
@@ -24,6 +23,7 @@ from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.addresses import CoreServiceCidrStrategy
 from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.system.network.ip_families import IpRange
 
 if TYPE_CHECKING:
     from holdfast.api.federation.v1.federation_pb2 import FederationMember

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.federation import federation, peer_nodes
 from holdfast.api.features.federation.peer_nodes import PeerRouting
 from holdfast.api.kinds.cells import duration
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.federation.multicluster import health as multicluster_health
 from holdfast.control.features.federation.placement import health as placement_health
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

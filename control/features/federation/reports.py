@@ -19,7 +19,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import ip_network
 from typing import NamedTuple
 
-from holdfast.api import names
 from holdfast.api.client import cluster_ids
 from holdfast.api.features.federation import federation, rules
 from holdfast.api.federation.v1.federation_pb2 import (
@@ -29,6 +28,7 @@ from holdfast.api.federation.v1.federation_pb2 import (
 )
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.rpc.v1.federation_pb2 import FederationReport
+from holdfast.api.values import names
 
 EPOCH_STEP_MAX = 1000
 """A takeover ignores epochs that are further ahead, which no honest member reports."""

@@ -16,11 +16,10 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api import kinds
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation import federation
 from holdfast.api.objects import conditions
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource, object_reference
 from holdfast.control.access import trust
 from holdfast.control.dispatcher import TaskDispatcher
@@ -35,6 +34,7 @@ from holdfast.control.features.federation.members import (
 from holdfast.control.features.federation.peers import FederationContext, FederationFeature, Peers
 from holdfast.control.informer import subscribed
 from holdfast.control.store.engine import StoreError
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.api.federation.v1.federation_pb2 import FederationMember

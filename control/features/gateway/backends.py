@@ -14,13 +14,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import kinds, multimaps
-from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api import kinds
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.features.networkpolicy.connectivity import GatewayAccess
 from holdfast.api.kinds.indexes import SERVICE
 from holdfast.api.objects import events, network_policy, owners
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, ServiceBackend
 from holdfast.control.controllers import history
 from holdfast.control.controllers.endpointslice.controller import (
@@ -36,6 +36,7 @@ from holdfast.control.features.gateway import canaries, destinations, replacemen
 from holdfast.control.features.gateway.controllers.inventory import SOURCE
 from holdfast.control.features.gateway.destinations import ClusterAddresses, pod_addresses
 from holdfast.control.features.gateway.gateway_access import GatewayAccessChecker, changes_gateways
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

@@ -13,8 +13,8 @@ import contextlib
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_network
 from typing import TYPE_CHECKING
 
-from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import load_balancer_pool, readiness
+from holdfast.system.network.ip_families import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -14,12 +14,10 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY, STANDBY_KEY
 from holdfast.api.features.network import cluster_network
-from holdfast.api.ip_families import parse_address
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingItem
 from holdfast.control.controllers.runner import ControllerRunner
@@ -42,6 +40,8 @@ from holdfast.control.sessions.sessions import BEGIN_S, SLICES
 from holdfast.control.sessions.versions import require_supported, require_supported_node
 from holdfast.control.taskgroup import run_together
 from holdfast.control.timeslice import Slices
+from holdfast.system.network.ip_families import parse_address
+from holdfast.system.process.concurrency import cancel_and_wait, wait_for_event
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Coroutine, Hashable, Mapping, Sequence

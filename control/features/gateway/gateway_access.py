@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from holdfast.api import node_addresses
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import (
     GatewayAccess,
@@ -19,6 +18,7 @@ from holdfast.api.features.networkpolicy.connectivity import (
     PolicyEvaluator,
 )
 from holdfast.api.objects import network_policy
+from holdfast.api.values import node_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable

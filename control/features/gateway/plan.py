@@ -21,7 +21,6 @@ from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRE
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.features.gateway.routing.keys import backend_references
 from holdfast.api.objects import network_policy, template_namespaces
-from holdfast.api.phrases import format_count
 from holdfast.api.rpc.v1.gateways_pb2 import ClientValidation, RouteRule, RoutingItem
 from holdfast.control.cache import CacheEventType, CacheUpdate
 from holdfast.control.features.gateway.certificates import issuers, requesters
@@ -53,6 +52,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator

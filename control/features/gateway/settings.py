@@ -12,14 +12,14 @@ from __future__ import annotations
 from ipaddress import IPv4Network, IPv6Network, summarize_address_range
 from typing import TYPE_CHECKING, TypeVar
 
-from holdfast.api import ip_families
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
 from holdfast.api.features.gateway.routing.keys import SETTINGS_KEY
 from holdfast.api.features.network import cluster_network
-from holdfast.api.ip_families import parse_address
 from holdfast.api.objects import gateway_settings as annotated
 from holdfast.api.objects.network_access import is_closed
 from holdfast.api.rpc.v1.gateways_pb2 import GatewaySettings, RoutingItem
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -8,7 +8,6 @@ from functools import partial
 import grpc
 from prometheus_client.metrics_core import Metric
 
-from holdfast.api import imports
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.rpc.v1.planning_pb2 import ConnectionReply, UrlRequest
@@ -36,6 +35,7 @@ from holdfast.control.monitoring.families import gauge
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry.shipped_crds import CrdAddition, CrdBundle
+from holdfast.system.process import imports
 
 GATEWAY_API = CrdBundle(gateway.GROUP, "gateway_api")
 ADDED_KINDS = CrdAddition(

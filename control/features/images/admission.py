@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason, invalid
 from holdfast.api.features.images import images
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.values import names
 from holdfast.control.access.authorization import decide
 from holdfast.control.features.images import policy
 from holdfast.control.registry.drafts import RequestContext

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images, oci
 from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
+from holdfast.api.values import names
 from holdfast.control.features.images import policy
 from holdfast.control.features.images.store import with_digest
 from holdfast.control.offload import run_offloaded

@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import imports, recovery_files
-from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.images.images import RESOURCE
-from holdfast.api.side_work import log_failure
+from holdfast.api.local import recovery_files
 from holdfast.control.informer import subscribed, wait_until
 from holdfast.control.store.engine import StoreError
+from holdfast.system.process import imports
+from holdfast.system.process.concurrency import cancel_and_wait, wait_for_event
+from holdfast.system.process.side_work import log_failure
 
 if TYPE_CHECKING:
     from holdfast.api.images.v1.images_pb2 import StoredImage

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.images import images, oci
 from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
 from holdfast.api.rpc.v1.image_store_pb2 import CommitImageRequest
+from holdfast.api.values import names
 from holdfast.control.audit import recording
 from holdfast.control.features.images import policy
 from holdfast.control.features.images.store import with_digest

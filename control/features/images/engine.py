@@ -23,13 +23,13 @@ from typing import Any, cast
 import grpc
 from google.protobuf.empty_pb2 import Empty
 
-from holdfast.api import installed_programs, outside_programs
 from holdfast.api.containerd.v1 import content_pb2 as content
 from holdfast.api.containerd.v1.content_pb2_grpc import ContentStub
 from holdfast.api.containerd.v1.namespaces_pb2_grpc import NamespacesStub
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.images.images import CHUNK_BYTES, STORE_UNUSABLE
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.system.packages import installed_programs, outside_programs
 
 CALL_S = 60.0
 NO_SUCH_BLOB = "the namespace has no such blob"

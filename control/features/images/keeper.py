@@ -9,18 +9,19 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, names
-from holdfast.api.concurrency import wait_for_event
+from holdfast.api import identity
 from holdfast.api.errors import ApiError
 from holdfast.api.features.images import images
 from holdfast.api.features.images.images import RESOURCE
-from holdfast.api.side_work import log_failure
+from holdfast.api.values import names
 from holdfast.control.controllers.updates import update_object
 from holdfast.control.features.images import policy
 from holdfast.control.informer import subscribed
 from holdfast.control.registry.intents import Intent
 from holdfast.control.rpc import needed_images
 from holdfast.control.store.replicated import members
+from holdfast.system.process.concurrency import wait_for_event
+from holdfast.system.process.side_work import log_failure
 
 if TYPE_CHECKING:
     from holdfast.api.images.v1.images_pb2 import StoredImage

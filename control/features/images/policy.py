@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import holdfast.control.registry.image_references as image_references
-from holdfast.api import names, quantity, times
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
+from holdfast.api.values import names, quantity, times
 from holdfast.control.access.authorization import authorize
 from holdfast.control.cache.served_kinds import established_crds
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import phrases
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import affinity, readiness, taints
-from holdfast.api.redaction import redact_credentials
+from holdfast.system.text import phrases
+from holdfast.system.text.redaction import redact_credentials
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest

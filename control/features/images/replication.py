@@ -11,7 +11,6 @@ from weakref import WeakValueDictionary
 import grpc
 
 from holdfast.api import grpc_status
-from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.images.images import TRANSFER_S
 from holdfast.api.rpc.v1.image_store_pb2 import BlobChunk, BlobDigests
@@ -20,6 +19,7 @@ from holdfast.api.transport.channel import GrpcChannel
 from holdfast.control.cluster.peers import PeerCredentials
 from holdfast.control.features.images.store import BlobStore
 from holdfast.control.store.replicated.members import MemberRole, RaftMember
+from holdfast.system.process.concurrency import TaskSet
 
 if TYPE_CHECKING:
     from holdfast.control.cluster.manager import ControlManager

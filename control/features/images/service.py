@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
 from holdfast.api.identity import MEMBERS, Identity
 from holdfast.api.images.v1.images_pb2 import StoredImage
 from holdfast.api.rpc.v1 import image_store_pb2 as wire
+from holdfast.api.values import names
 from holdfast.control.features.images import policy
 from holdfast.control.features.images.node_pulls import NodePuller
 from holdfast.control.informer import wait_until

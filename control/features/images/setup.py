@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import imports
 from holdfast.control.features.images.component import ImageComponent
 from holdfast.control.features.images.service import ImageStoreService
 from holdfast.control.manager import Component
+from holdfast.system.process import imports
 
 if TYPE_CHECKING:
     from holdfast.control.cluster.manager import ControlManager

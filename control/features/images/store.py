@@ -16,11 +16,11 @@ import structlog
 
 from holdfast.api.errors import ApiError, Reason, not_found, tolerating
 from holdfast.api.features.images import images
-from holdfast.api.phrases import size_text
 from holdfast.control.features.images import policy
 from holdfast.control.features.images._transfers import TransferLimiter
 from holdfast.control.features.images.engine import NO_SUCH_BLOB, ContentEngine
 from holdfast.control.features.images.verification import BlobVerifier
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,9 +10,10 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
-from holdfast.api import log_patterns, selectors
+from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import Identity
+from holdfast.api.log_files import log_patterns
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.control.access import authorize

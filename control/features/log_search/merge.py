@@ -15,13 +15,13 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from operator import attrgetter
 from typing import Protocol
 
-from holdfast.api.concurrency import cancel_and_wait, wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.control.features.log_search.feeds import NodeFeed
 from holdfast.control.sessions.streams import DialBackStream
 from holdfast.control.timeslice import Slices
+from holdfast.system.process.concurrency import cancel_and_wait, wait_for_event
 
 HOLD_S = 15.0
 TICK_S = 1.0

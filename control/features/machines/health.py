@@ -8,20 +8,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
+from holdfast.api.advice.member_rules import member_steps
+from holdfast.api.advice.recovery_steps import RecoveryStep, repair_step, volume_owners_step
 from holdfast.api.features.machines import machines, windows
 from holdfast.api.features.machines.machines import MachineCondition, RebootPhase
-from holdfast.api.member_rules import member_steps
 from holdfast.api.objects import readiness
 from holdfast.api.objects.conditions import condition
-from holdfast.api.outside_programs import HAPROXY_UPDATE_ADVICE
-from holdfast.api.recovery_steps import RecoveryStep, repair_step, volume_owners_step
+from holdfast.api.values import times
 from holdfast.control.features.machines import member_health
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, reason_code
 from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 from holdfast.control.store.commands import Key
+from holdfast.system.packages.outside_programs import HAPROXY_UPDATE_ADVICE
 
 if TYPE_CHECKING:
     from holdfast.api.machines.v1.machines_pb2 import Machine

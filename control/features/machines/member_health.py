@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api import release
+from holdfast.api.advice.member_rules import VoterCount, member_steps, version_problems
+from holdfast.api.advice.recovery_steps import Precondition
 from holdfast.api.features.machines import machines
-from holdfast.api.member_rules import VoterCount, member_steps, version_problems
 from holdfast.api.objects import readiness
-from holdfast.api.recovery_steps import Precondition
 from holdfast.control.features.machines.member_history import MemberHistory
 from holdfast.control.planning.diagnosis import nodes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names

@@ -15,10 +15,10 @@ from holdfast.api.objects import affinity, eviction, kept_pods, owners, readines
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import join_first
 from holdfast.control.cache.indexes import NODE, OWNER
 from holdfast.control.controllers import ended_replicas, file_handovers
 from holdfast.control.registry.intents import Intent
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node, Pod

@@ -7,20 +7,20 @@ from collections.abc import Callable, Iterator
 
 import grpc
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines, reporter
 from holdfast.api.features.machines.host import HostObserver
 from holdfast.api.identity import MEMBERS, Identity, for_member
-from holdfast.api.imports import preload
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport, MachineReportReply
-from holdfast.api.side_work import log_failure
 from holdfast.control.cluster.manager import ControlManager, LeaderTerm, RpcGuards
 from holdfast.control.features.machines.leader_link import MachineReportLink
 from holdfast.control.features.machines.member_history import MemberHistory
 from holdfast.control.features.machines.tracker import MachineTracker
 from holdfast.control.manager import Component
 from holdfast.control.rpc.interceptors import leader_only, unary
+from holdfast.system.process.concurrency import wait_for_event
+from holdfast.system.process.imports import preload
+from holdfast.system.process.side_work import log_failure
 
 
 def reboot_holds(_manager: ControlManager) -> list[Callable[[], str]]:

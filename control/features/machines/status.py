@@ -11,14 +11,14 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from holdfast.api import clocks
+from holdfast.api.advice import clocks
 from holdfast.api.features.machines.machines import CONTROL, CONTROL_SILENT, NODE, MachineCondition
 from holdfast.api.kinds import cells
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.conditions import condition, is_true, set_condition, set_count
-from holdfast.api.phrases import join_first, truncate
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
+from holdfast.system.text.phrases import join_first, truncate
 
 _PROGRAMS = {CONTROL: "control node", NODE: "node agent"}
 _RELEASE_FIELDS = {CONTROL: "controlRelease", NODE: "nodeRelease"}

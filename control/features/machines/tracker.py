@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import clocks, identity
-from holdfast.api.concurrency import wait_for_event
+from holdfast.api import identity
+from holdfast.api.advice import clocks
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines
 from holdfast.api.features.machines.machines import CONTROL, NODE, RESOURCE
@@ -23,6 +23,7 @@ from holdfast.control.features.machines.status import MachineEvidence, derive_st
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus
 from holdfast.control.timeslice import Slices
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache

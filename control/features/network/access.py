@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import ip_families
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.features.network.cluster_network import (
     CLOSE_COMMAND,
     KEY,
@@ -17,8 +17,8 @@ from holdfast.api.features.network.cluster_network import (
 )
 from holdfast.api.kinds.indexes import NODE
 from holdfast.api.objects.network_access import allowed_ranges, is_closed
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.features.network import nodes
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import phrases
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.network.cluster_network import (
     KEY,
@@ -25,6 +24,7 @@ from holdfast.control.features.network.nodes import exposure_of, is_behind_nat
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
+from holdfast.api.advice.recovery_steps import repair_step
 from holdfast.api.features.network.paths import MeasurementObstacle, find_blockage
 from holdfast.api.kinds.indexes import BROKEN_PATHS, NETWORK_REPORT
 from holdfast.api.objects.network_probes import NetworkProbeKind
 from holdfast.api.objects.node_network import BrokenPath, report_of
-from holdfast.api.recovery_steps import repair_step
 from holdfast.control.features.network.failed_probes import failures_of, is_proxy_silent
 from holdfast.control.features.network.nodes import is_up, path_end
 from holdfast.control.planning.diagnosis.context import NAMED_MAX, DiagnosisContext

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.features.federation import federation, peer_nodes
 from holdfast.api.features.network.cluster_network import CHANGING, KEY, NAME, RESOURCE
 from holdfast.api.objects import events, node_network
@@ -31,6 +30,7 @@ from holdfast.control.features.network import stages
 from holdfast.control.features.network.admission import set_annotation
 from holdfast.control.features.network.nodes import ROUTED, NodeEncryption, encryption_of
 from holdfast.control.registry.intents import Intent
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork

@@ -10,17 +10,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 from typing import TYPE_CHECKING
 
-from holdfast.api.ip_families import canonical_address
+from holdfast.api.advice.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.api.kinds.indexes import FAILED_PROBES, NETWORK_REPORT
 from holdfast.api.objects import network_probes
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.network_probes import SKIP_ANNOTATION, FailedProbe, NetworkProbeKind
 from holdfast.api.objects.node_network import NETPROXY_DOWN, report_of
-from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.control.features.network.nodes import has_proxy, is_up
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.nodes import is_in_maintenance
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
+from holdfast.system.network.ip_families import canonical_address
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, repair_step
 from holdfast.api.features.federation import peer_nodes
 from holdfast.api.features.network.cluster_network import (
     CHANGING,
@@ -15,7 +16,6 @@ from holdfast.api.features.network.cluster_network import (
 )
 from holdfast.api.objects.conditions import condition, is_true
 from holdfast.api.objects.node_network import WIREGUARD_PORT, EncryptionStage, report_of, stage_of
-from holdfast.api.recovery_steps import RecoveryStep, repair_step
 from holdfast.control.features.network import access, nodes, pool, stages
 from holdfast.control.features.network.broken_paths import broken_peers, culprit_of, diagnose_paths
 from holdfast.control.features.network.failed_probes import (

@@ -8,13 +8,14 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import ip_families, node_addresses
 from holdfast.api.features.federation import federation, peer_nodes
 from holdfast.api.features.network.paths import MeasurementObstacle
 from holdfast.api.objects import node_network
 from holdfast.api.objects.conditions import condition, is_true
 from holdfast.api.objects.node_network import EncryptionStage, NetworkReport
 from holdfast.api.rpc.v1.network_pb2 import PathEnd
+from holdfast.api.values import node_addresses
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node

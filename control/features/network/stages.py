@@ -12,13 +12,14 @@ import math
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from holdfast.api import phrases, times
 from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork, ClusterNetworkStatus
 from holdfast.api.features.network import cluster_network
 from holdfast.api.features.network.cluster_network import CHANGING, EncryptionMode, EncryptionPhase
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.node_network import EncryptionStage
+from holdfast.api.values import times
 from holdfast.control.features.network.nodes import NodeEncryption
+from holdfast.system.text import phrases
 
 STAGE_S_MIN = 2
 """A report says nothing about the peers' stages, so proxies get time to see those."""

@@ -14,12 +14,12 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from holdfast.api import phrases
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.event_correlator import RecordedEvent
-from holdfast.api.ip_families import canonical_address
 from holdfast.api.objects import events, fault_events
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.features.networkpolicy.inputs import NetworkPod
+from holdfast.system.network.ip_families import canonical_address
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import policies_pb2 as wire

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, for_controller
 from holdfast.api.rpc.v1 import policies_pb2 as wire
@@ -29,9 +28,10 @@ from holdfast.control.sessions.versions import require_supported_node
 from holdfast.control.store.engine import StoreError
 from holdfast.control.taskgroup import run_together
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
-    from holdfast.api.event_correlator import RecordedEvent
+    from holdfast.api.objects.event_correlator import RecordedEvent
     from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck
     from holdfast.control.cache import Cache, CacheEntry
     from holdfast.control.registry import Registry

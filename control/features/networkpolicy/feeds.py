@@ -17,7 +17,6 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
-from holdfast.api import multimaps
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy.index import (
     MemberChanges,
@@ -26,6 +25,7 @@ from holdfast.control.features.networkpolicy.index import (
     record_member_change,
 )
 from holdfast.control.features.networkpolicy.inputs import CompiledPolicy, GroupMember
+from holdfast.system.structures import multimaps
 
 MESSAGE_BYTES = 64 << 10
 """An update continues in another message once it has about this size."""

@@ -25,12 +25,10 @@ from holdfast.api.features.networkpolicy.connectivity import (
     PolicyConnection,
     PolicyEvaluator,
 )
-from holdfast.api.ip_families import parse_address
-from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.api.objects import fault_events, intorstring, network_policy, owners, readiness
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
 from holdfast.api.objects.rollouts import ROLLED_BACK
-from holdfast.api.phrases import format_count
+from holdfast.api.values.network_defaults import CLUSTER_DNS_IP
 from holdfast.control.features.networkpolicy import service_references
 from holdfast.control.planning import event_history, workloads
 from holdfast.control.planning.diagnosis import generic, services
@@ -43,6 +41,8 @@ from holdfast.control.planning.diagnosis.result import (
 )
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.store.commands import Key
+from holdfast.system.network.ip_families import parse_address
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.networking.v1.networking_pb2 import NetworkPolicy

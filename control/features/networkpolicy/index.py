@@ -20,7 +20,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api import multimaps
 from holdfast.api.objects import network_policy
 from holdfast.api.selectors.labels import LabelSelector, Operator
 from holdfast.control.features.networkpolicy import inputs
@@ -30,12 +29,13 @@ from holdfast.control.features.networkpolicy.inputs import (
     GroupSelector,
     NetworkPod,
 )
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
-    from holdfast.api.ip_families import IpRange
     from holdfast.api.networking.v1 import networking_pb2 as networking
     from holdfast.control.cache import CacheEntry
     from holdfast.control.store.commands import Key
+    from holdfast.system.network.ip_families import IpRange
 
 _Label = tuple[str, str]
 RESOURCES = ("namespaces", "nodes", network_policy.RESOURCE, "pods")

@@ -14,10 +14,10 @@ from hashlib import sha256
 from ipaddress import IPv4Network, IPv6Network, ip_address
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.ip_families import IpRange, canonical_address
 from holdfast.api.objects import baseline_policies, intorstring, network_policy, readiness
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.api.selectors.labels import EVERYTHING, Labels, LabelSelector, from_message
+from holdfast.system.network.ip_families import IpRange, canonical_address
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

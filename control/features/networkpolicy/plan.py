@@ -25,12 +25,12 @@ from holdfast.api.features.networkpolicy.connectivity import (
     PolicyEvaluator,
 )
 from holdfast.api.objects import network_policy, readiness
-from holdfast.api.phrases import format_count
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import snippets
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks, SimulatedChange
 from holdfast.control.timeslice import Slices
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -13,9 +13,9 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy.denials import DenialLimiter
+from holdfast.system.process.concurrency import cancel_and_wait
 
 if TYPE_CHECKING:
     from holdfast.control.sessions.session import DuplexStream

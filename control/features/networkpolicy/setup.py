@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from holdfast.api import imports
 from holdfast.api.rpc.v1.planning_pb2 import ConnectionReply, ConnectionRequest
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck
 from holdfast.control.cluster.manager import (
@@ -14,6 +13,7 @@ from holdfast.control.features.networkpolicy.service import PoliciesService
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.planner import Planner
 from holdfast.control.recorder import EventRecorder
+from holdfast.system.process import imports
 
 
 def register(manager: ControlManager) -> None:

@@ -13,7 +13,6 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakKeyDictionary
 
-from holdfast.api.ip_families import IpRange, canonical_address
 from holdfast.api.objects.network_policy import RESOURCE
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy.feeds import PolicyFeeds
@@ -21,6 +20,7 @@ from holdfast.control.features.networkpolicy.index import RESOURCES, IndexedPod,
 from holdfast.control.features.networkpolicy.proxies import NodeProxy, ProxyStream
 from holdfast.control.sessions.liveness import GRACE_S
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.network.ip_families import IpRange, canonical_address
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck

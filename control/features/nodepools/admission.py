@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import quantity
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.nodepools import pools
 from holdfast.api.identity import ADMINS
 from holdfast.api.messages import remove_where
 from holdfast.api.objects import cost
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.values import quantity
 from holdfast.control.features.nodepools import user_data
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.nodepools import pools
-from holdfast.api.side_work import log_failure
 from holdfast.control.cache.indexes import NODE_AT
 from holdfast.control.controllers.updates import event_about
 from holdfast.control.dispatcher import TaskDispatcher
@@ -24,6 +23,7 @@ from holdfast.control.features.nodepools.scale_down import ScaleDownPlanner
 from holdfast.control.features.nodepools.scale_up import ScaleUpPlanner, needs_machine
 from holdfast.control.informer import subscribed
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.process.side_work import log_failure
 
 if TYPE_CHECKING:
     import numpy as np

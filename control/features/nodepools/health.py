@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.nodepools import pools
 from holdfast.api.features.nodepools.pools import NodeClaimPhase, NodeClaimReason, NodePoolReason
 from holdfast.api.objects import conditions
-from holdfast.api.phrases import format_count
 from holdfast.control.features.nodepools.inventory import OBSTACLES, PoolInventory, inventories
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod

@@ -9,7 +9,6 @@ from holdfast.api.features.nodepools import pools
 from holdfast.api.features.nodepools.pools import NodeClaimPhase, NodePoolReason
 from holdfast.api.objects import cost
 from holdfast.api.objects.storage import csi
-from holdfast.api.phrases import format_count
 from holdfast.api.storage.v1.storage_pb2 import CSINode
 from holdfast.control.features.nodepools import lifecycle
 from holdfast.control.features.nodepools.autoscaler import INTERVAL_S, plan_growth
@@ -25,6 +24,7 @@ from holdfast.control.informer import subscribed, wait_until
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.simulation.hooks import PlanCluster, PlanHooks, SimulatedChange
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.text.phrases import format_count
 
 
 def register(hooks: PlanHooks) -> None:

@@ -18,11 +18,12 @@ from typing import TYPE_CHECKING, Literal, Protocol
 import orjson
 from google.protobuf.json_format import MessageToDict
 
-from holdfast.api import names, proxy_variables
-from holdfast.api.concurrency import TaskSet, in_background, shield
-from holdfast.api.phrases import truncate
-from holdfast.api.redaction import Redactor
+from holdfast.api.values import names
 from holdfast.control import library_process, proxy_passwords
+from holdfast.system.network import proxy_variables
+from holdfast.system.process.concurrency import TaskSet, in_background, shield
+from holdfast.system.text.phrases import truncate
+from holdfast.system.text.redaction import Redactor
 
 if TYPE_CHECKING:
     from holdfast.api.nodepools.v1.nodepools_pb2 import NodePool, NodeProvider

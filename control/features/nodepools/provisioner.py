@@ -11,13 +11,11 @@ from weakref import WeakValueDictionary
 
 import structlog
 
-from holdfast.api.backoff import backoff_s
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.nodepools import pools
 from holdfast.api.features.nodepools.pools import NodeClaimPhase, NodeClaimReason
 from holdfast.api.objects import readiness
 from holdfast.api.objects.events import EventSource
-from holdfast.api.side_work import log_failure
 from holdfast.control.controllers.updates import event_about
 from holdfast.control.features.nodepools import holds, lifecycle, user_data
 from holdfast.control.features.nodepools.inventory import IDENTITY, inventories, pool_of
@@ -30,11 +28,13 @@ from holdfast.control.features.nodepools.providers import (
 from holdfast.control.informer import wait_until
 from holdfast.control.registry.intents import Intent
 from holdfast.control.store.engine import StoreError
+from holdfast.system.process.backoff import backoff_s
+from holdfast.system.process.side_work import log_failure
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
-    from holdfast.api.event_correlator import RecordedEvent
     from holdfast.api.nodepools.v1.nodepools_pb2 import NodeClaim, NodePool
+    from holdfast.api.objects.event_correlator import RecordedEvent
     from holdfast.control.access.join_tokens import JoinTokens
     from holdfast.control.cache import Cache, CacheEntry
     from holdfast.control.registry import Registry

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.nodepools import pools
 from holdfast.api.objects import conditions, readiness
 from holdfast.api.objects.requests import CPU, MEMORY
-from holdfast.api.phrases import join_first
 from holdfast.control.features.nodepools import holds
 from holdfast.control.features.nodepools.inventory import OBSTACLES, PoolInventory, serial_of
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.scheduler import intents
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod

@@ -6,10 +6,10 @@ import asyncio
 from functools import partial
 
 from holdfast.api.features.nodepools.pools import CLAIMS, POOLS
-from holdfast.api.imports import preload
-from holdfast.api.side_work import log_failure
 from holdfast.control.cluster.manager import ControlManager, LeaderTerm
 from holdfast.control.informer import wait_until
+from holdfast.system.process.imports import preload
+from holdfast.system.process.side_work import log_failure
 
 RESTART_S = 5.0
 

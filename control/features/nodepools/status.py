@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.backoff import backoff_s
 from holdfast.api.features.nodepools import pools
 from holdfast.api.features.nodepools.pools import NodeClaimReason, NodePoolReason
 from holdfast.api.objects import conditions, cost, readiness
@@ -15,6 +14,7 @@ from holdfast.control.features.nodepools import lifecycle, shortfalls
 from holdfast.control.features.nodepools.forecast import ARCHITECTURE
 from holdfast.control.features.nodepools.inventory import OBSTACLES, PoolInventory
 from holdfast.control.registry.intents import Intent
+from holdfast.system.process.backoff import backoff_s
 
 if TYPE_CHECKING:
     from holdfast.api.nodepools.v1.nodepools_pb2 import NodePoolStatus

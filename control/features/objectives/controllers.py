@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import kinds
 from holdfast.api.autoscaling.v1 import autoscaling_pb2 as scales
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import events
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.events import EventInfo, EventSeverity
 from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.api.slo.v1.slo_pb2 import ServiceLevelObjective, ServiceLevelObjectiveStatus

@@ -12,7 +12,6 @@ from holdfast.api import kinds
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import cost
 from holdfast.api.objects.conditions import condition
-from holdfast.api.phrases import format_count
 from holdfast.control.features.objectives.policy import ScalingReason
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import (
@@ -22,6 +21,7 @@ from holdfast.control.planning.diagnosis.result import (
     reason_code,
 )
 from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.slo.v1.slo_pb2 import ObjectiveWorkload, ServiceLevelObjective

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import multimaps
 from holdfast.api.apps.v1.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import dependencies, rollouts
 from holdfast.control.controllers.deployment.revisions import REVISION
 from holdfast.control.store.commands import Key
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.autoscaling.v2.autoscaling_pb2 import HorizontalPodAutoscaler

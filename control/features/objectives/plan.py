@@ -9,10 +9,10 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects.conditions import condition
-from holdfast.api.phrases import format_count
 from holdfast.control.features.objectives.policy import ScalingReason
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
+from holdfast.system.text.phrases import format_count
 
 
 def plan_remarks(context: DiagnosisContext, written: Iterable[Sequence[str]]) -> Iterator[str]:

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import eviction
-from holdfast.api.phrases import format_count
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.operations.v1.operations_pb2 import Operation

@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.rewinds import notices
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis

@@ -12,12 +12,12 @@ from typing import NamedTuple
 import orjson
 
 from holdfast.api.kinds.cells import duration
-from holdfast.api.phrases import format_count, join_first
-from holdfast.api.times import time_text
+from holdfast.api.values.times import time_text
 from holdfast.control.store import epochs
 from holdfast.control.store.commands import Key
 from holdfast.control.store.epochs import RevisionGap
 from holdfast.control.store.formats import RowLookup
+from holdfast.system.text.phrases import format_count, join_first
 
 KEY = Key("~rewinds", "", "latest")
 REASON = "ClusterRewound"

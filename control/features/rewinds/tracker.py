@@ -15,8 +15,8 @@ import structlog
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.objects import events
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.owners import is_stateful
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.features.rewinds import notices

@@ -8,8 +8,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.objects import release_marks, rollouts
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.features.rollouts.reports import CANARY_PAUSED
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import owners, revisions

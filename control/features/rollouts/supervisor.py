@@ -21,9 +21,9 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from holdfast.api import kinds, multimaps
-from holdfast.api.event_correlator import RecordedEvent
+from holdfast.api import kinds
 from holdfast.api.objects import dependencies, events, first_request, last_good, readiness, rollouts
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.rollouts import RevisionPhase, RevisionRecord, RolloutPolicy
 from holdfast.api.rollout import status
 from holdfast.control.controllers import history
@@ -40,6 +40,7 @@ from holdfast.control.features.rollouts import phases, pod_checks, releases, rep
 from holdfast.control.features.rollouts.observation import WorkloadObservation
 from holdfast.control.features.rollouts.phases import RolloutFacts
 from holdfast.control.registry.intents import Intent
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

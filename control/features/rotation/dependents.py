@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING
 
-from holdfast.api import phrases
 from holdfast.api.features.rotation import rotations
 from holdfast.api.features.rotation.rotations import RotationWaitReason
 from holdfast.api.identity import AUTHENTICATED, for_service_account
@@ -19,6 +18,7 @@ from holdfast.api.objects.rules.configs import SERVICE_ACCOUNT_TOKEN
 from holdfast.api.objects.storage import tokens
 from holdfast.api.rpc.v1.rotation_pb2 import RotationWait
 from holdfast.api.tls import token_lifetimes
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod, Secret

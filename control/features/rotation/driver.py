@@ -13,9 +13,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import times
-from holdfast.api.backoff import next_backoff_s
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.rotation.rotations import RotatedKey, RotationPhase, RotationWaitReason
 from holdfast.api.identity import for_controller
@@ -23,6 +20,7 @@ from holdfast.api.objects import rbac_subjects
 from holdfast.api.rpc.v1.rotation_pb2 import KeyRotation, RotationWait
 from holdfast.api.rpc.v1.sessions_pb2 import RefreshCredentials
 from holdfast.api.tls import keys
+from holdfast.api.values import times
 from holdfast.control.access import dashboard_sessions, join_tokens, service_accounts, trust
 from holdfast.control.access.ca import CertificateAuthority, generate_ca
 from holdfast.control.cluster.peers import CLOCK_SKEW_S
@@ -33,6 +31,8 @@ from holdfast.control.registry.intents import Intent
 from holdfast.control.store.commands import ANY, Commit, Key, StoreRow, StoreWrite
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
+from holdfast.system.process.backoff import next_backoff_s
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

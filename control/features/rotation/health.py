@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from holdfast.api import times
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.features.rotation.rotations import TITLES, RotatedKey, RotationPhase
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.api.rpc.v1.rotation_pb2 import ListCredentialsReply
 from holdfast.api.tls import expiry
+from holdfast.api.values import times
 from holdfast.control.access.ca import ADMIN
 from holdfast.control.features.rotation.inventory import CA_WARNING_S, CredentialInventory
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

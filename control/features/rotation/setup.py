@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from holdfast.api.imports import preload
 from holdfast.control.cluster.manager import ControlManager, LeaderTerm
 from holdfast.control.features.rotation import phases
 from holdfast.control.features.rotation.inventory import CredentialInventory
 from holdfast.control.features.rotation.service import RotationService
 from holdfast.control.informer import wait_until
+from holdfast.system.process.imports import preload
 
 
 def register(manager: ControlManager) -> None:

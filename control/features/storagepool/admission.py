@@ -14,13 +14,13 @@ from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import readiness
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.storage import claims, deleted, replicated
-from holdfast.api.phrases import format_count
 from holdfast.control.features.network.admission import set_annotation
 from holdfast.control.features.network.nodes import is_behind_nat
 from holdfast.control.features.storagepool import snapshot_limits
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 from holdfast.control.registry.strategies.generic import Strategy
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node, Secret

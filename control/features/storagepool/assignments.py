@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.machines import machines
 from holdfast.api.features.storagepool import disruption, keys, pools
@@ -16,6 +15,7 @@ from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, Po
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, csi, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolKeyState, StorageAssignment
+from holdfast.api.values import node_addresses
 from holdfast.control.cache.indexes import CLAIM
 
 if TYPE_CHECKING:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.features.storagepool import keys
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import readiness
@@ -18,6 +17,7 @@ from holdfast.api.objects.storage import claims
 from holdfast.api.objects.storage.replicated import DRIVER
 from holdfast.control.features.storagepool.assignments import find_attachment
 from holdfast.control.sessions.drivers import CsiCaller, CsiDriverError
+from holdfast.system.process.concurrency import in_background
 
 if TYPE_CHECKING:
     from holdfast.control.controllers.reconcile import ClusterView

@@ -10,16 +10,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.api.features.storagepool import describe, disks, disruption, pools, progress
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
 from holdfast.api.objects import readiness
-from holdfast.api.phrases import list_first, size_text
-from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.control.features.storagepool import engine_warnings, space_advice, version_health
 from holdfast.control.planning.diagnosis import nodes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.store.commands import Key
+from holdfast.system.text.phrases import list_first, size_text
 
 if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, StoragePool

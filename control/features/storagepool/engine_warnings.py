@@ -9,8 +9,8 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import storage_files
-from holdfast.api.recovery_steps import RecoveryStep
+from holdfast.api.advice.recovery_steps import RecoveryStep
+from holdfast.api.local import storage_files
 
 if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import PoolWarning

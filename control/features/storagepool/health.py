@@ -11,12 +11,12 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, replicated
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.storagepool import recovery_health
 from holdfast.control.features.storagepool.diagnosis import (
     FILE_SERVER_DOWN,

@@ -17,12 +17,12 @@ from holdfast.api.features.storagepool.adoption import is_snapshot, object_name
 from holdfast.api.features.storagepool.faults import VolumeFault
 from holdfast.api.messages import remove_where
 from holdfast.api.objects.storage import claims, csi, deleted, replicated
-from holdfast.api.phrases import truncate
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolInventory, PoolInventoryRequest
 from holdfast.control.features.storagepool import mounts
 from holdfast.control.features.storagepool.deleted_volumes import PoolDeletionList
 from holdfast.control.features.storagepool.status import MESSAGE_BYTES_MAX
 from holdfast.control.features.storagepool.usage import pool_contents
+from holdfast.system.text.phrases import truncate
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import PersistentVolume

@@ -18,11 +18,11 @@ from holdfast.api.features.storagepool.faults import VolumeFault
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import conditions
 from holdfast.api.objects.storage import claims, csi
-from holdfast.api.phrases import truncate
 from holdfast.api.rpc.v1.storage_reports_pb2 import MountResult
 from holdfast.control.features.storagepool.assignments import find_attachment
 from holdfast.control.features.storagepool.status import MESSAGE_BYTES_MAX
 from holdfast.control.registry.intents import Intent
+from holdfast.system.text.phrases import truncate
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import PersistentVolume, PersistentVolumeClaim

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.storagepool import adoption, disruption, faults, pools
 from holdfast.api.features.storagepool.faults import VolumeFault
@@ -14,7 +15,6 @@ from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import conditions, readiness
 from holdfast.api.objects.storage import claims
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.storagepool.diagnosis import POOL
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState

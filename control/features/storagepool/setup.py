@@ -11,7 +11,6 @@ import grpc
 from holdfast.api.csi.v1.csi_pb2 import ControllerModifyVolumeRequest, DeleteVolumeResponse
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import pools
-from holdfast.api.imports import preload
 from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.objects.storage.replicated import DRIVER
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
@@ -29,6 +28,7 @@ from holdfast.control.features.storagepool import caller, deleted_volumes
 from holdfast.control.informer import wait_until
 from holdfast.control.rpc.interceptors import leader_only, unary
 from holdfast.control.sessions.drivers import CsiCaller, CsiDriverError
+from holdfast.system.process.imports import preload
 
 if TYPE_CHECKING:
     from holdfast.api.csi.v1.csi_pb2 import DeleteVolumeRequest

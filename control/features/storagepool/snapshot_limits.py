@@ -18,9 +18,9 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.quotas import names
 from holdfast.api.objects.storage import claims, matching, replicated
-from holdfast.api.phrases import size_text
 from holdfast.control.admission.quota_usage import hard_limit
 from holdfast.control.features.storagepool.usage import pool_contents, volume_of
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.meta.v1.custom_pb2 import CustomObject

@@ -9,13 +9,13 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import size_text
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolMeasurement, PoolVolumeUsage
 from holdfast.control.features.storagepool import usage
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING
 from holdfast.api.features.storagepool import disks, disruption, keys, releases
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
 from holdfast.api.messages import copy_of, remove_where
-from holdfast.api.phrases import truncate
 from holdfast.api.storagepools.v1.storagepools_pb2 import (
     PoolDiskStatus,
     StoragePool,
     StoragePoolStatus,
 )
 from holdfast.control.features.storagepool import monitors
+from holdfast.system.text.phrases import truncate
 
 if TYPE_CHECKING:
     from holdfast.control.features.storagepool.reports import StorageReports

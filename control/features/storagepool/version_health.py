@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.machines import machines
 from holdfast.api.features.storagepool import describe, disruption, releases
 from holdfast.api.features.storagepool.releases import release_of
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 

@@ -20,12 +20,12 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from holdfast.api.client.backoff import JitteredBackoff
-from holdfast.api.http import client as http
-from holdfast.api.http.connection import get_header
-from holdfast.api.ip_families import host_port
 from holdfast.api.otlp.v1 import otlp_pb2 as otlp
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.control.trace_settings import GRPC, CollectorSettings
+from holdfast.system.http import client as http
+from holdfast.system.http.connection import get_header
+from holdfast.system.network.ip_families import host_port
 
 QUEUE_SPANS_MAX = 10_000
 SPAN_BYTES_MAX = 4096

@@ -18,7 +18,7 @@ from holdfast.api.rpc.v1.sessions_pb2 import PodStep
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.api.messages import Workload
-    from holdfast.api.traceparent import TraceParent
+    from holdfast.api.values.traceparent import TraceParent
     from holdfast.control.store.commands import Key
 
 PODS = "pods"

@@ -26,7 +26,6 @@ from typing import NamedTuple
 
 from holdfast.api.features.tracing.otlp_spans import ExportedSpan
 from holdfast.api.objects import dependencies
-from holdfast.api.redaction import redact_credentials
 from holdfast.api.rpc.v1.sessions_pb2 import PodStep
 from holdfast.api.rpc.v1.traces_pb2 import ChangeTrace
 from holdfast.control.features.tracing.records import (
@@ -36,6 +35,7 @@ from holdfast.control.features.tracing.records import (
     PodRecord,
     TraceRecord,
 )
+from holdfast.system.text.redaction import redact_credentials
 
 API_WRITE = "API write"
 IMPERCEPTIBLE_S = 0.001

@@ -28,7 +28,7 @@ from holdfast.control.trace_context import caller_trace
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
     from holdfast.api.rpc.v1.sessions_pb2 import PodStep
-    from holdfast.api.traceparent import TraceParent
+    from holdfast.api.values.traceparent import TraceParent
     from holdfast.control.cache import Cache, CacheUpdate
     from holdfast.control.registry.drafts import Draft
     from holdfast.control.registry.observers import ObservedCommit

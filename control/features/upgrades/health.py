@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.features.machines import machines
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.features.upgrades.upgrades import UpgradePhase
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules

@@ -14,10 +14,10 @@ import threading
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from holdfast.api import atomic_files
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.upgrades.upgrades import CHUNK_BYTES, PACKAGE_BYTES_MAX, SHA256_PATTERN
 from holdfast.api.rpc.v1.upgrades_pb2 import PackageChunk
+from holdfast.system.files import atomic_files
 
 KEPT_MAX = 4
 """How many files are kept, apart from those of the latest upgrade."""

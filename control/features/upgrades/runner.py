@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api import identity
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.machines import machines
 from holdfast.api.features.storagepool import pools
@@ -21,6 +20,7 @@ from holdfast.control.informer import subscribed
 from holdfast.control.registry.intents import Intent
 from holdfast.control.store import formats
 from holdfast.control.store.engine import StoreError
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

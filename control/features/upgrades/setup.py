@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from holdfast.api import imports
-from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.features.upgrades.upgrades import RESOURCE
@@ -22,6 +20,8 @@ from holdfast.control.features.upgrades.admission import require_administrator
 from holdfast.control.informer import wait_until
 from holdfast.control.rpc.interceptors import leader_only, unary
 from holdfast.control.store import formats
+from holdfast.system.process import imports
+from holdfast.system.process.concurrency import shield
 
 if TYPE_CHECKING:
     from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade

@@ -32,7 +32,7 @@ from holdfast.api.features.upgrades import plan, upgrades
 from holdfast.api.features.upgrades.upgrades import UpgradeAction, UpgradePhase
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest
 from holdfast.api.messages import copy_of
-from holdfast.api.phrases import join_first
+from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.features.usage.rings import DAY_S
-from holdfast.api.history_file import HistoryFile
 from holdfast.api.objects import owners
 from holdfast.control.features.usage.request_history import GatewayRequestHistory
 from holdfast.control.manager import Component
+from holdfast.system.files.history_file import HistoryFile
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

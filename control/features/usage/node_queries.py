@@ -7,12 +7,12 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from google.protobuf.message import DecodeError
 
-from holdfast.api import phrases
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.sessions_pb2 import Ticket
 from holdfast.api.rpc.v1.usage_history_pb2 import NodeHistoryReply, NodeHistoryRequest
 from holdfast.control.sessions.streams import StreamBroker
+from holdfast.system.process.concurrency import cancel_and_wait
+from holdfast.system.text import phrases
 
 CONCURRENCY_MAX = 32
 NODE_TIMEOUT_S = 8.0

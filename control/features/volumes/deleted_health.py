@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import shell_line
 from holdfast.api.features.storagepool import pools
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects.storage import claims, deleted
-from holdfast.api.recovery_steps import shell_line
-from holdfast.api.times import time_text
+from holdfast.api.values.times import time_text
 from holdfast.control.controllers.persistentvolume import lifecycle
 from holdfast.control.features.volumes import deleted_volumes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, size_limits
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.controllers.persistentvolume import data_sources
 from holdfast.control.features.volumes import deleted_health, history_health
 from holdfast.control.features.volumes.snapshots import populator

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.volumes import moves
 from holdfast.api.kinds.cells import duration
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects.storage import claims, directories, forgotten
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
-from holdfast.api.times import time_text
+from holdfast.api.values.times import time_text
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis

@@ -13,11 +13,12 @@ import hashlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import kinds, quantity
+from holdfast.api import kinds
 from holdfast.api.kinds.indexes import CLAIM
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects import conditions, owners, readiness
 from holdfast.api.objects.storage import claims, colocation
+from holdfast.api.values import quantity
 from holdfast.control.cache.indexes import CLAIMS_AT
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 
-from holdfast.api import node_addresses
+from holdfast.api.values import node_addresses
 from holdfast.control.monitoring.state import samples
 from holdfast.control.monitoring.state.samples import (
     CREATED,

@@ -15,7 +15,7 @@ from functools import lru_cache
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from holdfast.api import quantity
+from holdfast.api.values import quantity
 
 Samples = Iterable[tuple[str, float]]
 """The labels and the value of each sample. A value must not be a bool."""

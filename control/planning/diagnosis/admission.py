@@ -14,10 +14,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import holdfast.control.cache.served_kinds as served_kinds
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import readiness
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.planning import event_history, workloads
 from holdfast.control.planning.diagnosis import generic, pod_states
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
 from holdfast.api.objects import readiness
-from holdfast.api.phrases import format_count
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.context import (
     DiagnosisContext,
@@ -18,6 +17,7 @@ from holdfast.control.planning.diagnosis.context import (
     format_names,
 )
 from holdfast.control.planning.diagnosis.result import Diagnosis, first_of, reason_code
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.autoscaling.v2.autoscaling_pb2 import (

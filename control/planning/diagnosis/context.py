@@ -10,13 +10,14 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Seq
 from functools import cache
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holdfast.api import kinds, phrases
+from holdfast.api import kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.kinds.cells import duration
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers.tainteviction import DEFAULTS, DefaultTolerations
 from holdfast.control.planning import event_history, workloads
 from holdfast.control.planning.diagnosis.result import ProblemState
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

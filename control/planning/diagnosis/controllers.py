@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.phrases import format_count
 from holdfast.control.controllers.failures import ControllerFailures
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.objects import cron_jobs, readiness
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.api.values import cron
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import event_history, workloads
 from holdfast.control.planning.diagnosis import controllers

@@ -11,7 +11,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 import holdfast.control.cache.served_kinds as served_kinds
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import NAMED_MAX, DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, ProblemState

@@ -11,24 +11,24 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePath
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
-from holdfast.api.objects import conditions, readiness, requests, taints, unreachable
-from holdfast.api.objects.node_network import CLONES, DIVERGED, NETPROXY_DOWN
-from holdfast.api.objects.storage import claims
-from holdfast.api.outside_programs import RUNTIME_ROOT
-from holdfast.api.phrases import format_count, join_first
-from holdfast.api.recovery_steps import (
+from holdfast.api.advice.recovery_steps import (
     RecoveryStep,
     disk_usage_step,
     repair_step,
     replacement_step,
     shell_line,
 )
+from holdfast.api.objects import conditions, readiness, requests, taints, unreachable
+from holdfast.api.objects.node_network import CLONES, DIVERGED, NETPROXY_DOWN
+from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import NODE
 from holdfast.control.planning.candidates import SYSTEM_TAINT_PREFIXES
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, detail_suffix
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState, reason_code
+from holdfast.system.network import ip_families
+from holdfast.system.packages.outside_programs import RUNTIME_ROOT
+from holdfast.system.text.phrases import format_count, join_first
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -12,12 +12,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from holdfast.api import cron
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import completion, cron_jobs, readiness, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
-from holdfast.api.phrases import format_count
+from holdfast.api.values import cron
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import controllers, cron_runs, pod_states, revisions
@@ -30,6 +29,7 @@ from holdfast.control.planning.diagnosis.result import (
     first_of,
     join_causes,
 )
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import CronJob, Job

@@ -15,7 +15,6 @@ from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING
 
-from holdfast.api import quantity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.messages import copy_of
@@ -31,6 +30,7 @@ from holdfast.api.objects import (
 from holdfast.api.objects.application_labels import is_application_pod
 from holdfast.api.objects.probe_failures import ProbeCause
 from holdfast.api.objects.storage import claims
+from holdfast.api.values import quantity
 from holdfast.control.planning import event_history, pod_problems
 from holdfast.control.planning.diagnosis import (
     evictions,

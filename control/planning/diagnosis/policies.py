@@ -9,12 +9,12 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import quantity
 from holdfast.api.objects import eviction, readiness
-from holdfast.api.phrases import format_count
+from holdfast.api.values import quantity
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypedDict, Unpack
 
-from holdfast.api.recovery_steps import Precondition, RecoveryStep, applicable, safest_first
+from holdfast.api.advice.recovery_steps import Precondition, RecoveryStep, applicable, safest_first
 from holdfast.api.rpc.v1 import planning_pb2 as wire
 from holdfast.control.store.commands import Key
 

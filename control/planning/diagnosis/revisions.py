@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.api.rollout import status as rollout_status
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers import history

@@ -12,7 +12,7 @@ from dataclasses import replace
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.recovery_steps import Precondition
+from holdfast.api.advice.recovery_steps import Precondition
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.planning.diagnosis import deletions, generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

@@ -12,17 +12,17 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
-from holdfast.api.phrases import format_count
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.registry.addresses.services import DNS_OWNER, SERVICE_IPS
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.objects import readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.fault_events import (
@@ -24,7 +25,6 @@ from holdfast.api.objects.fault_events import (
     full_claim,
 )
 from holdfast.api.objects.storage import claims
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.cache.indexes import INVOLVED
 from holdfast.control.planning import event_history
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.kinds.columns.storage import class_of, node_of
 from holdfast.api.objects import fault_events, readiness
 from holdfast.api.objects.storage import claims, matching, replicated
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import local_provisioner
 from holdfast.control.planning import event_history, pod_problems

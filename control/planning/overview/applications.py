@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import completion, readiness
-from holdfast.api.phrases import format_count
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import pods as pod_rule
@@ -23,6 +22,7 @@ from holdfast.control.planning.overview.scope import (
     texts_of,
     window,
 )
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects.application_labels import PROJECTS, SITES, application_in, holds_variables
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import format_count
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning import workloads
 from holdfast.control.planning.overview import applications
@@ -24,6 +23,7 @@ from holdfast.control.planning.overview.scope import (
     window,
 )
 from holdfast.control.store.commands import Key
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

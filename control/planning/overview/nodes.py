@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import node_addresses
 from holdfast.api.objects import requests
 from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.api.values import node_addresses
 from holdfast.control.planning.overview.scope import (
     HEALTH_ORDER,
     HealthState,

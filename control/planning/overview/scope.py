@@ -10,7 +10,7 @@ import structlog
 
 from holdfast.api.objects import owners
 from holdfast.api.rpc.v1 import overview_pb2 as wire
-from holdfast.api.searches import RowSearch
+from holdfast.api.selectors.searches import RowSearch
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, first_of

@@ -12,8 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from holdfast.api.recovery_steps import RecoveryStep
-from holdfast.api.redaction import Redactor
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import nodes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, permit_all
@@ -25,6 +24,7 @@ from holdfast.control.planning.overview.root_causes import ProblemKey
 from holdfast.control.planning.overview.scope import OverviewScope
 from holdfast.control.planning.rule_loader import preload_rules
 from holdfast.control.registry import pod_secrets
+from holdfast.system.text.redaction import Redactor
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache

@@ -12,7 +12,6 @@ from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import intorstring, readiness, stable_addresses
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.storage import claims, matching
-from holdfast.api.phrases import format_count
 from holdfast.api.rollout import status as rollout_status
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.cache.indexes import OWNER
@@ -23,6 +22,7 @@ from holdfast.control.planning.overview import applications
 from holdfast.control.planning.overview.applications import ApplicationState, SuspectPods
 from holdfast.control.planning.overview.scope import HealthState, OverviewScope, health_of
 from holdfast.control.planning.workloads import ROLLING
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -47,8 +47,8 @@ from holdfast.control.verbs.read import ReadHandler
 from holdfast.control.verbs.write import WriteHandler
 
 if TYPE_CHECKING:
-    from holdfast.api.event_correlator import RecordedEvent
     from holdfast.api.identity import Identity
+    from holdfast.api.objects.event_correlator import RecordedEvent
     from holdfast.control.cache import CacheEntry
     from holdfast.control.planning.planner import SimulationDependencies
     from holdfast.control.registry.ids import IdGenerator

@@ -13,7 +13,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from holdfast.api.protowire import encode_varint, tag
+from holdfast.api.codec.protowire import encode_varint, tag
 from holdfast.api.raft.v1 import raft_pb2
 from holdfast.control.raft.messages import (
     ConfState,

@@ -15,7 +15,6 @@ from typing import NamedTuple
 import grpc
 import structlog
 
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.clientcall import BidirectionalCall
 from holdfast.api.transport.link import PING_AFTER_S
@@ -23,6 +22,7 @@ from holdfast.control.raft.messages import MessageType, RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember, SnapshotLostError
 from holdfast.control.raft.wire import codec
 from holdfast.control.raft.wire.stream import PeerStream
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 log = structlog.get_logger()
 

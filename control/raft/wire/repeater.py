@@ -16,13 +16,13 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.link import PING_AFTER_S
 from holdfast.control.raft.core.role import RaftRole
 from holdfast.control.raft.messages import MessageType, RaftMessage
 from holdfast.control.raft.wire.peer import SERVICE, PeerRoute
 from holdfast.control.raft.wire.stream import PeerStream
+from holdfast.system.process.concurrency import cancel_and_wait
 
 if TYPE_CHECKING:
     from holdfast.api.transport.clientcall import BidirectionalCall

@@ -17,13 +17,13 @@ import grpc
 import structlog
 
 from holdfast.api import build_info, release
-from holdfast.api.concurrency import TaskSet
 from holdfast.api.release import Release
 from holdfast.control.raft.messages import MessageType, RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember, SnapshotLostError
 from holdfast.control.raft.wire import codec
 from holdfast.control.raft.wire.peer import REMOVED, Credentials, PeerRoute, RaftPeer
 from holdfast.control.raft.wire.repeater import HeartbeatRepeater
+from holdfast.system.process.concurrency import TaskSet
 
 log = structlog.get_logger()
 

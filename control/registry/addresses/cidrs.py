@@ -9,9 +9,9 @@ from collections.abc import Iterable
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
-from holdfast.api.ip_families import IpRange, family_of
 from holdfast.api.objects.rules.addresses import CIDRS
 from holdfast.control.registry.addresses.ranges import is_within
+from holdfast.system.network.ip_families import IpRange, family_of
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.objects.rules.services import (
     HEADLESS,
     PREFER_DUAL_STACK,
@@ -18,6 +17,7 @@ from holdfast.api.objects.rules.services import (
     SINGLE_STACK,
     validate_cluster_ips,
 )
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import ServiceSpec

@@ -12,11 +12,11 @@ from typing import Any
 
 import holdfast.control.registry.deleted_nodes as deleted_nodes
 from holdfast.api.errors import Cause, CauseReason, invalid
-from holdfast.api.ip_families import IpRange, family_of
 from holdfast.control.registry.addresses.pools import AllocationPool
 from holdfast.control.registry.addresses.ranges import AddressRanges
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.store.commands import StoreWrite
+from holdfast.system.network.ip_families import IpRange, family_of
 
 POD_CIDRS = "~podcidrs"
 """The internal resource whose store keys record the allocated pod CIDRs."""

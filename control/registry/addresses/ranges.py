@@ -8,9 +8,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from ipaddress import IPv4Network
 
-from holdfast.api import ip_families
-from holdfast.api.ip_families import IpRange, parse_address
-from holdfast.api.network_defaults import CLUSTER_DNS_IP, POD_CIDR, SERVICE_CIDR
+from holdfast.api.values.network_defaults import CLUSTER_DNS_IP, POD_CIDR, SERVICE_CIDR
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import IpRange, parse_address
 
 PREFIX_MAX = 28
 """The longest prefix that an IPv4 Service range may have."""

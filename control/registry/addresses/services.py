@@ -13,12 +13,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import ip_families, names
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason, invalid
 from holdfast.api.objects import stable_addresses
 from holdfast.api.objects.dns_service import is_dns_service
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules.services import cluster_ip_path, needs_health_check
+from holdfast.api.values import names
 from holdfast.control.registry.addresses import cidrs, families
 from holdfast.control.registry.addresses.pools import AllocationPool
 from holdfast.control.registry.addresses.ranges import (
@@ -29,6 +29,7 @@ from holdfast.control.registry.addresses.ranges import (
 )
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.store.commands import ATOMIC_WRITES_MAX, StoreWrite
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Service

@@ -16,8 +16,8 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import quantity
 from holdfast.api.objects.quotas import names, scopes
+from holdfast.api.values import quantity
 from holdfast.control.admission import quota_usage
 
 if TYPE_CHECKING:

@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
-from holdfast.api.concurrency import TaskSet
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.control.registry.admission.attributes import needs_admission
@@ -33,6 +32,7 @@ from holdfast.control.registry.quotas.accounts import InFlightWrite, NamespaceUs
 from holdfast.control.registry.quotas.ledger import QuotaLedger
 from holdfast.control.store.commands import Commit, Key, StoreWrite
 from holdfast.control.store.engine import StoreError
+from holdfast.system.process.concurrency import TaskSet
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache, CacheEntry

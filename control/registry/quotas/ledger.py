@@ -13,8 +13,8 @@ import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api.codec.protowire import first_field_end
 from holdfast.api.objects.quotas.names import QUOTAS
-from holdfast.api.protowire import first_field_end
 from holdfast.control.registry.intents import Intent
 from holdfast.control.registry.quotas.accounts import NamespaceUsage, QuotaBill
 from holdfast.control.timeslice import SLICE_S

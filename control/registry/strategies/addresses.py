@@ -9,7 +9,6 @@ from ipaddress import ip_network
 from typing import Any
 
 from holdfast.api.errors import invalid
-from holdfast.api.ip_families import SPECIAL_IPV6, IpRange, family_of
 from holdfast.api.objects.conditions import set_condition
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules.addresses import IN_USE_FINALIZER, is_managed
@@ -19,6 +18,7 @@ from holdfast.control.registry.addresses.services import ip_pool
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store.commands import StoreWrite
+from holdfast.system.network.ip_families import SPECIAL_IPV6, IpRange, family_of
 
 _SPECIAL = (
     *map(ip_network, ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4")),

@@ -9,11 +9,11 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
 
 import holdfast.control.registry.deleted_nodes as deleted_nodes
-from holdfast.api import quantity
 from holdfast.api.errors import Cause, CauseReason, invalid
 from holdfast.api.objects import cost, readiness, taints
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods.resources import is_extended
+from holdfast.api.values import quantity
 from holdfast.control.registry.addresses import nodes
 from holdfast.control.registry.drafts import Draft, RequestContext
 from holdfast.control.registry.strategies.generic import Strategy

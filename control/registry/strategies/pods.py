@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from typing import Any
 
 import holdfast.control.registry.pod_secrets as pod_secrets
-from holdfast.api import names
 from holdfast.api.errors import Cause, CauseReason, invalid
 from holdfast.api.kinds.columns.pods import GATED
 from holdfast.api.objects import (
@@ -29,6 +28,7 @@ from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods import bandwidth, placement
 from holdfast.api.objects.pods.defaults import SCHEDULER
 from holdfast.api.objects.storage import tokens
+from holdfast.api.values import names
 from holdfast.control.registry.addresses import nodes
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.intents import Intent

@@ -9,7 +9,6 @@ from functools import partial
 from ipaddress import ip_address
 from typing import Any
 
-from holdfast.api import ip_families
 from holdfast.api.core.v1.core_pb2 import Service
 from holdfast.api.errors import Cause, invalid
 from holdfast.api.objects import external_ips, host_ports, load_balancer_pool, template_namespaces
@@ -22,6 +21,7 @@ from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.port_owners import first_owned, grantees, node_addresses, ports_of
 from holdfast.control.registry.strategies.generic import Strategy
 from holdfast.control.store.commands import StoreWrite
+from holdfast.system.network import ip_families
 
 LOAD_BALANCER = "LoadBalancer"
 

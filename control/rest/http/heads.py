@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from http import HTTPStatus
 
-from holdfast.api import phrases
 from holdfast.control.rest.messages import RestResponse
+from holdfast.system.text import phrases
 
 CHUNKED = b"Transfer-Encoding: chunked\r\n"
 CLOSE = b"Connection: close\r\n"

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api import imports
 from holdfast.api.errors import ApiError, Reason
 from holdfast.control.rest import statuses
 from holdfast.control.rest.http import heads
@@ -14,6 +13,7 @@ from holdfast.control.rest.http.connections import ServerConnection
 from holdfast.control.rest.http.parser import IncomingRequest
 from holdfast.control.rest.http.sender import send
 from holdfast.control.rest.messages import UpgradeResponse
+from holdfast.system.process import imports
 
 if TYPE_CHECKING:
     from holdfast.control.rest.http.websockets import AiohttpWebSocket

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from holdfast.api.errors import ApiError
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText, format_labels
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText, format_labels
 
 _HEALTHCHECK = MetricFamily("kubernetes_healthcheck", "1 if a health check passes, otherwise 0.")
 

@@ -13,7 +13,6 @@ import struct
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.transport import spdy
@@ -25,6 +24,7 @@ from holdfast.control.rest.streams.remotecommand import require_upgrade
 from holdfast.control.rest.streams.spdy_channels import write_stream
 from holdfast.control.sessions.streams import FRAME_BYTES_MAX
 from holdfast.control.verbs.errors import to_api_error
+from holdfast.system.process.concurrency import cancel_and_wait
 
 TUNNEL = "SPDY/3.1+portforward.k8s.io"
 CONNECTIONS_MAX = 256

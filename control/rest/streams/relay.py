@@ -13,9 +13,7 @@ from urllib.parse import quote, urlencode
 
 from multidict import CIMultiDict
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.http.connection import HttpRequest
 from holdfast.control.access import impersonation
 from holdfast.control.rest.messages import (
     RestRequest,
@@ -27,6 +25,8 @@ from holdfast.control.rest.paths import VERBS
 from holdfast.control.webhooks import connections
 from holdfast.control.webhooks.connections import BackendConnection
 from holdfast.control.webhooks.pool import BackendResponse
+from holdfast.system.http.connection import HttpRequest
+from holdfast.system.process.concurrency import in_background
 
 WHOLE_BYTES_MAX = 64 << 10
 """A response with a Content-Length up to this is read completely before it is sent on."""

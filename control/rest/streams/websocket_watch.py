@@ -10,13 +10,13 @@ import contextlib
 from collections.abc import AsyncGenerator
 from functools import partial
 
-from holdfast.api.concurrency import in_background
 from holdfast.control.rest.messages import (
     RestRequest,
     RestResponse,
     UpgradedSocket,
     UpgradeResponse,
 )
+from holdfast.system.process.concurrency import in_background
 
 
 def maybe_upgrade(request: RestRequest, watch: RestResponse) -> RestResponse | UpgradeResponse:

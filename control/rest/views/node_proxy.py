@@ -11,7 +11,6 @@ import dataclasses
 from collections.abc import Awaitable, Callable
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.metrics import exposition, kubelet
 from holdfast.api.objects import conditions
 from holdfast.api.rpc.v1.node_metrics_pb2 import NodeMetricsReply
 from holdfast.api.rpc.v1.sessions_pb2 import NodeMetricsRequest
@@ -22,6 +21,7 @@ from holdfast.control.rest.streams.proxy import ProxyTargets
 from holdfast.control.rest.views.metrics import MetricsApiHandler
 from holdfast.control.verbs import node_metrics
 from holdfast.control.verbs.streams import PodStreams
+from holdfast.system.metrics import exposition, kubelet
 
 Dispatch = Callable[[RestRequest], Awaitable[RestResponse | UpgradeResponse]]
 _SERVED_PATHS = (

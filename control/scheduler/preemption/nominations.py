@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from holdfast.api import multimaps
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

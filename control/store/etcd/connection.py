@@ -19,11 +19,11 @@ from typing import Any, Protocol, TypeVar
 import grpc
 import grpc.aio
 
-from holdfast.api.backoff import next_backoff_s
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.api.etcd.v1 import etcd_pb2_grpc
 from holdfast.control.store.engine import DiskFullError, StoreError
 from holdfast.control.store.etcd.target import EtcdTarget
+from holdfast.system.process.backoff import next_backoff_s
 
 T = TypeVar("T")
 Metadata = Sequence[tuple[str, str]]

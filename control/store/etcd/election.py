@@ -15,7 +15,6 @@ import grpc
 import grpc.aio
 import structlog
 
-from holdfast.api.backoff import next_backoff_s
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.control.store.engine import FatalStoreError, NotLeaderError, StoreError
 from holdfast.control.store.etcd import values
@@ -30,6 +29,7 @@ from holdfast.control.store.etcd.lease_renewer import LeaseRenewer
 from holdfast.control.store.etcd.replica import EtcdReplica
 from holdfast.control.store.etcd.transactions import created_at, get_op, put_op
 from holdfast.control.store.etcd.writer import NOT_BEGUN, EtcdLeadershipLostError, EtcdWriter
+from holdfast.system.process.backoff import next_backoff_s
 
 log = structlog.get_logger()
 

@@ -16,7 +16,6 @@ from typing import NamedTuple
 
 import structlog
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.control.migrations import old_stores
 from holdfast.control.store import formats
 from holdfast.control.store.commands import (
@@ -49,6 +48,7 @@ from holdfast.control.store.etcd.values import ControlNodeList, ControlNodeRecor
 from holdfast.control.store.etcd.writer import EtcdWriter
 from holdfast.control.store.group_commit import add_all, join
 from holdfast.control.store.state import reject_all
+from holdfast.system.process.concurrency import cancel_and_wait
 
 log = structlog.get_logger()
 

@@ -19,8 +19,6 @@ from contextlib import aclosing
 
 import structlog
 
-from holdfast.api.backoff import next_backoff_s
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.control.store.commands import Change, Key, StoreRow
 from holdfast.control.store.engine import FatalStoreError, Reset, StoreError
@@ -44,6 +42,8 @@ from holdfast.control.store.etcd.values import (
 )
 from holdfast.control.store.etcd.watch import Revision, WatchCompactedError, events
 from holdfast.control.timeslice import STORE_SLICE_S
+from holdfast.system.process.backoff import next_backoff_s
+from holdfast.system.process.concurrency import cancel_and_wait
 
 log = structlog.get_logger()
 

@@ -21,7 +21,6 @@ from typing import NamedTuple
 
 import structlog
 
-from holdfast.api.backoff import next_backoff_s
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.control.store.commands import Commit, CommitResult, Compact
 from holdfast.control.store.engine import (
@@ -42,6 +41,7 @@ from holdfast.control.store.etcd.layout import EtcdLayout
 from holdfast.control.store.etcd.replica import EtcdReplica
 from holdfast.control.store.etcd.transactions import EtcdTransaction, TransactionFence
 from holdfast.control.store.group_commit import CommitQueue, PendingCommand
+from holdfast.system.process.backoff import next_backoff_s
 
 log = structlog.get_logger()
 

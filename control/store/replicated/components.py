@@ -11,8 +11,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple, Protocol
 
-from holdfast.api.concurrency import TaskSet
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.raft.messages import HardState, RaftSnapshot
 from holdfast.control.raft.shell.divergence import LogGuard
@@ -32,6 +30,8 @@ from holdfast.control.store.replicated.members import (
 )
 from holdfast.control.store.replicated.proposals import ProposalQueue
 from holdfast.control.store.replicated.writer import LogNeeds, LogRetention, StoreWriter
+from holdfast.system.metrics.histogram import BucketCounts
+from holdfast.system.process.concurrency import TaskSet
 
 
 class ComponentOwner(RaftObserver, Protocol):

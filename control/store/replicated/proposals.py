@@ -12,13 +12,13 @@ import asyncio
 from asyncio import Future
 from collections.abc import Callable, Sequence
 
-from holdfast.api.concurrency import wait_for_event
 from holdfast.control.raft.errors import ProposalDroppedError
 from holdfast.control.store import records
 from holdfast.control.store.commands import CommitResult
 from holdfast.control.store.engine import StoreError, UnknownOutcomeError
 from holdfast.control.store.group_commit import CommitQueue, PendingCommand, QueuedCommand
 from holdfast.control.store.replicated.machine import fail_as_unknown
+from holdfast.system.process.concurrency import wait_for_event
 
 GATHER_S = 0.005
 """After a group with several commands, the minimum time before the next group is proposed.

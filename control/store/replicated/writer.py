@@ -17,7 +17,6 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import NamedTuple
 
-from holdfast.api.metrics.histogram import BucketCounts, doubling_bounds
 from holdfast.control.raft.messages import HardState, RaftSnapshot
 from holdfast.control.raft.shell.interfaces import LogBatch, LogFullError
 from holdfast.control.store.engine import DiskFullError
@@ -26,6 +25,7 @@ from holdfast.control.store.replicated.loader import OpenStore
 from holdfast.control.store.replicated.log_rows import LogTransaction
 from holdfast.control.store.replicated.tail import ChainedEntry
 from holdfast.control.store.write_behind import UnsavedRows
+from holdfast.system.metrics.histogram import BucketCounts, doubling_bounds
 
 _value = attrgetter("value")
 Install = Callable[[RaftSnapshot, HardState], Awaitable[None]]

@@ -13,8 +13,8 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects import labels
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.admissionregistration.v1 import admissionregistration_pb2 as api

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.objects import labels, webhook_client_config
+from holdfast.api.values import names
 from holdfast.control.validation.admission.policies import (
     FAILURE_POLICIES,
     MATCH_POLICIES,

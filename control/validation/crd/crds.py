@@ -11,11 +11,12 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from holdfast.api import codec, kinds, names
+from holdfast.api import codec, kinds
 from holdfast.api.crd.definitions import ESTABLISHED
 from holdfast.api.crd.schemas import StructuralSchema
 from holdfast.api.objects import webhook_client_config
 from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
+from holdfast.api.values import names
 from holdfast.control.validation.admission.webhooks import validate_review_versions
 from holdfast.control.validation.crd import schema_keywords, structural
 from holdfast.control.validation.crd.cel_rules import rule_validation

@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects import field_support, metadata
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods.placement import node_selector
 from holdfast.api.objects.storage.claim_spec import driver_name
+from holdfast.api.values import names
 from holdfast.control.validation.devices import parts
 from holdfast.control.validation.devices.parts import items_with_paths
 

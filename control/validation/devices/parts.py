@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 import orjson
 
-from holdfast.api import names
 from holdfast.api.objects.storage.claim_spec import driver_name
+from holdfast.api.values import names
 from holdfast.control import cel
 from holdfast.control.cel import types
 

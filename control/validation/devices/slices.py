@@ -8,11 +8,11 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.objects import field_support
 from holdfast.api.objects.field_errors import IMMUTABLE
 from holdfast.api.objects.pods.placement import node_selector
 from holdfast.api.objects.storage.claim_spec import driver_name
+from holdfast.api.values import names
 from holdfast.control.cel.functions.numbers import is_semver
 from holdfast.control.validation.devices import parts
 

@@ -13,7 +13,6 @@ from functools import partial
 from types import TracebackType
 from typing import Any
 
-from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, MEMBERS, NODES, Identity
 from holdfast.api.objects.flowcontrol import LEVELS, SCHEMAS
@@ -21,6 +20,7 @@ from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.cache import Cache
 from holdfast.control.verbs.flowcontrol import flowschemas
 from holdfast.control.verbs.flowcontrol.fairqueue import FairQueues, FlowLimits
+from holdfast.system.process.concurrency import shield
 
 WAIT_S = 15.0
 """The longest wait in a queue, as in Kubernetes. Clients time out after 30 s or more."""

@@ -11,8 +11,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api import ip_families
 from holdfast.gateway.haproxy.stages import route
+from holdfast.system.network import ip_families
 
 KEEPALIVE = """\
     option clitcpka

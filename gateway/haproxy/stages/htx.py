@@ -11,7 +11,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api.outside_programs import HAPROXY
+from holdfast.system.packages.outside_programs import HAPROXY
 
 IS_USABLE = "defined(HTX_FETCHES)"
 """The condition of an `.if` for a tested series. htx.lua reads the same variable."""

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from holdfast.api import multimaps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation.multicluster import DOMAIN, derived_name, import_name
@@ -24,6 +23,7 @@ from holdfast.netproxy.dns.records import (
     slice_hosts,
 )
 from holdfast.netproxy.forwarding import HEADLESS, source_cluster
+from holdfast.system.structures import multimaps
 
 _SUFFIX = f".{DOMAIN}"
 

@@ -6,7 +6,6 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api.features.federation.peer_nodes import RESOURCE, PeerRouting, parse_range
-from holdfast.api.ip_families import is_subrange, parse_unicast
 from holdfast.api.objects.node_network import report_of
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.netproxy.extensions import PeerSource, ProxyHooks
@@ -15,6 +14,7 @@ from holdfast.netproxy.routes.desired import RoutedNode
 from holdfast.netproxy.routes.peers import PeerRoutes
 from holdfast.netproxy.sources import unicast_addresses
 from holdfast.netproxy.wireguard.peers import MeshNode, encryption_from
+from holdfast.system.network.ip_families import is_subrange, parse_unicast
 
 
 def peer_routes(message: PeerNode) -> PeerRoutes:

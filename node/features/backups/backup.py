@@ -21,7 +21,6 @@ from typing import NamedTuple
 
 import structlog
 
-from holdfast.api.concurrency import in_background, wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.restic.failures import ResticError
 from holdfast.api.features.backups.restic.repository import DATA, SavedSnapshot
@@ -37,6 +36,7 @@ from holdfast.node.features.backups.staging import StageRoom, VolumeStage
 from holdfast.node.volumedata import capture, changes, directories, pause
 from holdfast.node.volumedata.context import ReportBytes, VolumeContext
 from holdfast.node.volumedata.threads import run_to_end
+from holdfast.system.process.concurrency import in_background, wait_for_event
 
 ROOM_CHECK_EVERY_S = 0.25
 _CHANGED = "files changed while they were read"

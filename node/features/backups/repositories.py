@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from holdfast.api.features.backups.restic import layout, process
 from holdfast.api.features.backups.restic.repository import Restic
-from holdfast.api.imports import preload
 from holdfast.api.rpc.v1.repository_relay_pb2 import RepositoryRequest
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 from holdfast.node.volumedata.context import VolumeContext
+from holdfast.system.process.imports import preload
 
 
 class NodeRepository(NamedTuple):

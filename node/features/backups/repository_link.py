@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.features.backups.restic import framing
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.repository_relay_pb2 import RepositoryReply, RepositoryRequest
+from holdfast.system.process.concurrency import in_background
 
 _Read = Callable[[], Awaitable[wire.Frame]]
 _Write = Callable[[wire.Frame], Awaitable[None]]

@@ -16,14 +16,14 @@ from pathlib import Path
 
 import structlog
 
-from holdfast.api import gateway_files
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.client.backoff import JitteredBackoff
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.gateway import SERVICE_LABEL
+from holdfast.api.local import gateway_files
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.tls import bootstrap, credentials
+from holdfast.system.process.concurrency import wait_for_event
 
 CHECK_S = 1.0
 """The interval between checks that a needed gateway has not just retired and deleted its files."""

@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from holdfast.api import names
-from holdfast.api.concurrency import read_ahead
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images, oci
 from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
-from holdfast.api.package_files import own_architecture
 from holdfast.api.rpc.v1.image_store_pb2 import BlobChunk, PodImageRequest
+from holdfast.api.values import names
 from holdfast.node.features.images import salts as layer_salts
 from holdfast.node.features.images.salts import LayerChecksum, LayerSalter, LayerSalts, SaltedLayer
+from holdfast.system.packages.package_files import own_architecture
+from holdfast.system.process.concurrency import read_ahead
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod

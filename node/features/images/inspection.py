@@ -10,14 +10,15 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from holdfast.api import accounts, names
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
+from holdfast.api.values import names
 from holdfast.node.images import image_volumes
 from holdfast.node.machine import events
 from holdfast.node.volumes import account_files
 from holdfast.runtime.interface import ContainerRuntimeError
+from holdfast.system.files import accounts
 
 if TYPE_CHECKING:
     from holdfast.node.dependencies import NodeDependencies

@@ -23,10 +23,10 @@ from typing import IO, NamedTuple, cast
 import orjson
 import zstandard
 
-from holdfast.api import atomic_files
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images, oci
-from holdfast.api.phrases import size_text
+from holdfast.system.files import atomic_files
+from holdfast.system.text.phrases import size_text
 
 FILE = "image-salts.json"
 """The name in the agent's data directory. Without the file, layers are only downloaded again."""

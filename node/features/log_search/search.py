@@ -18,7 +18,7 @@ from operator import itemgetter
 from typing import BinaryIO
 
 from holdfast.api import selectors
-from holdfast.api.log_blocks import BlockReader, LogBlock
+from holdfast.api.log_files.log_blocks import BlockReader, LogBlock
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.node.logs import matching, segments
 from holdfast.node.logs.archive import LogArchive, LoggedPod

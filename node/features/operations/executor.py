@@ -16,9 +16,6 @@ from typing import TYPE_CHECKING, NamedTuple
 import structlog
 from google.protobuf.message import DecodeError
 
-from holdfast.api import atomic_files, names
-from holdfast.api.atomic_files import ORDINARY_MODE, Durability
-from holdfast.api.concurrency import cancel_and_wait, shield, uninterrupted
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations.operations import (
     MESSAGE_BYTES_MAX,
@@ -26,6 +23,7 @@ from holdfast.api.features.operations.operations import (
     PodResult,
 )
 from holdfast.api.rpc.v1.sessions_pb2 import OperationReply, OperationRequest
+from holdfast.api.values import names
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine import events
 from holdfast.node.machine.containers import ContainerRecord, ContainerStage
@@ -37,6 +35,9 @@ from holdfast.runtime.interface import (
     ExecCommand,
     RuntimeErrorCode,
 )
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import ORDINARY_MODE, Durability
+from holdfast.system.process.concurrency import cancel_and_wait, shield, uninterrupted
 
 if TYPE_CHECKING:
     from pathlib import Path

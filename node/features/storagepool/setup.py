@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api import storage_files
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.features.storagepool import pools
+from holdfast.api.local import storage_files
 from holdfast.node.extensions import NodeHooks
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.api.client import Event

@@ -15,9 +15,9 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from holdfast.api import installed_programs, outside_programs
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.system.packages import installed_programs, outside_programs
 
 FRAME_BYTES_MAX = 64 << 10
 ERROR_BYTES_MAX = 400

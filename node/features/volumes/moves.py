@@ -26,12 +26,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from weakref import WeakValueDictionary
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
-from holdfast.api.phrases import size_text
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.volume_moves_pb2 import VolumeMoveRequest, VolumeMoveSize
+from holdfast.api.values import names
 from holdfast.node.features.volumes import move_manifests, move_rsync
 from holdfast.node.features.volumes.move_rsync import FRAME_BYTES_MAX, TransferStream
 from holdfast.node.machine.state import PodLifecycle
@@ -39,6 +38,7 @@ from holdfast.node.volumedata import directories
 from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumemanager import pvc
 from holdfast.node.volumes import mountpoints, project_quotas
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.node.object_cache import NodeObjectCache

@@ -18,7 +18,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1.sessions_pb2 import Frame, Ticket
@@ -27,6 +26,7 @@ from holdfast.node.machine.pod import PodMachine
 from holdfast.node.stats import disks
 from holdfast.node.streams.dial import TicketStream
 from holdfast.node.volumemanager import mounter
+from holdfast.system.process.concurrency import shield
 
 WAIT_S = 3.0
 THREADS_MAX = 16

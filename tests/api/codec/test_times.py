@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.api import times
 from holdfast.api.codec.special_types import FORMS
 from holdfast.api.meta.v1 import meta_pb2 as meta
+from holdfast.api.values import times
 
 
 # The range is from the first second of year 1 to the last second of year 9999.

@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd, PolicyConnection
-from holdfast.api.network_defaults import CLUSTER_DNS_IP
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.objects.network_policy import DOMAINS_ANNOTATION
 from holdfast.api.objects.rules import network_policies
+from holdfast.api.values.network_defaults import CLUSTER_DNS_IP
 from tests.support.objects import decoded
 
 NAMESPACES = ("shop", "data", "kube-system")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.features.applications.names import PROJECT_LABEL, SERVICE_LABEL
 from holdfast.api.features.federation.placements import PLACED_FROM, REVISION
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects import ownership_labels
 from holdfast.api.objects.applysets import PART_OF
 from holdfast.api.objects.labels import LAST_APPLIED
+from holdfast.applications.model.names import PROJECT_LABEL, SERVICE_LABEL
 
 
 def test_the_labels_of_every_tool_are_left_out() -> None:

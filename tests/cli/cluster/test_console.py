@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from holdfast.api.podstop import StopProgress
+from holdfast.api.local.podstop import StopProgress
 from holdfast.cli.cluster.console import StopReporter
 from holdfast.cli.cluster.supervisor import _open_log
 

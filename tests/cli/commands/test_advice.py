@@ -101,7 +101,8 @@ def test_unknown_words_are_found() -> None:
 
 
 def test_advice_names_only_commands_and_options_that_exist() -> None:
-    paths = (path for part in ("api", "cli", "control") for path in (ROOT / part).rglob("*.py"))
+    parts = ("api", "applications", "cli", "control", "system")
+    paths = (path for part in parts for path in (ROOT / part).rglob("*.py"))
     lines = {
         line: path.relative_to(ROOT)
         for path in paths

@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from holdfast.api.features.applications import removal
+from holdfast.applications.operations import removal
 from tests.cli.commands.release_plans import changes_nothing
 
 pytestmark = pytest.mark.timeout(240)

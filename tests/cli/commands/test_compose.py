@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from tests.applications.compose import corpus
 from tests.cli import objects
 from tests.cli.commands.editor import EDITOR
 from tests.cli.commands.release_plans import changes_nothing, planned
-from tests.features.compose import corpus
 from tests.support.hollow_cluster import HollowCluster
 
 PROJECT = """

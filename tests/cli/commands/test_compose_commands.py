@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from click.shell_completion import BashComplete
 
-from holdfast.cli.features.compose.compose import ALTERNATIVES, SUBCOMMANDS
+from holdfast.applications.commands.compose.compose import ALTERNATIVES, SUBCOMMANDS
 from holdfast.cli.main import cli
 from tests.cli.commands.editor import EDITOR
 from tests.support.hollow_cluster import HollowCluster

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from holdfast.cli.features.applications import site_folders
+from holdfast.applications.commands.projects import site_folders
 
 pytestmark = pytest.mark.timeout(240)
 WEB = {"image": "web:1", "restart": "always", "scale": 0}

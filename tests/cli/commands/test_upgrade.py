@@ -15,11 +15,12 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import kubeconfig, package_files, release
+from holdfast.api import kubeconfig, release
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError
 from holdfast.api.features.upgrades.upgrades import CHUNK_BYTES
 from holdfast.cli.features.upgrades import packages
+from holdfast.system.packages import package_files
 from tests.cli.advice import cure
 from tests.support.hollow_cluster import HollowCluster, hollow_cluster
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import downloads
+from holdfast.system.network import downloads
 from tests.cli import objects
 from tests.support.hollow_cluster import HollowCluster
 

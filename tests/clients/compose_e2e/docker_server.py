@@ -26,12 +26,13 @@ from holdfast.api import kubeconfig
 from holdfast.api.client import Client
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications import client as applications
-from holdfast.api.features.applications import names
-from holdfast.api.features.applications.kinds import APPLICATIONS
-from holdfast.cli.features.compose import containers, formats, rows, snapshots
-from holdfast.cli.features.compose.containers import DockerState, ProjectContainer
-from holdfast.cli.features.compose.rows import ContainerRow
+from holdfast.applications.commands.compose import formats, rows, snapshots
+from holdfast.applications.commands.compose.rows import ContainerRow
+from holdfast.applications.commands.projects import containers
+from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
+from holdfast.applications.model import names
+from holdfast.applications.model.kinds import APPLICATIONS
+from holdfast.applications.operations import client as applications
 from tests.support.cluster import HOLDFAST
 
 _PROJECT_FILTER = "label=com.docker.compose.project="

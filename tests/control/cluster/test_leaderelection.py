@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 import pytest
 
-from holdfast.api.concurrency import in_background
 from holdfast.control.cluster.leaderelection import LeaderElector
 from holdfast.control.taskgroup import run_together
+from holdfast.system.process.concurrency import in_background
 
 
 class View(NamedTuple):

@@ -9,7 +9,6 @@ import weakref
 import numpy as np
 import pytest
 
-from holdfast.api.concurrency import in_background
 from holdfast.control.cluster import standby
 from holdfast.control.cluster.standby import ControlLoops, WarmStandby
 from holdfast.control.controllers import create_controllers, create_plan_controllers
@@ -19,6 +18,7 @@ from holdfast.control.informer import Informer
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.scheduler.loop import SchedulerLoop
+from holdfast.system.process.concurrency import in_background
 from tests.support.async_waiting import advance_until
 from tests.support.controller_runner import create_config_map
 from tests.support.objects import deployment, replica_set

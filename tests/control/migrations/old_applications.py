@@ -13,9 +13,9 @@ from typing import Any, Self
 
 from holdfast.api import codec
 from holdfast.api.bulk.batching import BulkKey
-from holdfast.api.features.applications import records
 from holdfast.api.objects import applysets, configuration, dependencies, old_releases
-from holdfast.control.migrations.applications.migrator import ApplicationMigrator
+from holdfast.applications.controller.migration.migrator import ApplicationMigrator
+from holdfast.applications.model import records
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite

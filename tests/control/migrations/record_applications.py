@@ -18,10 +18,10 @@ from typing import Any, NamedTuple
 
 from holdfast.api import codec, kinds, kubeconfig
 from holdfast.api.client import Client
-from holdfast.api.features.applications import names, records
 from holdfast.api.objects import old_releases
+from holdfast.applications.model import names, records
+from tests.applications.compose import corpus
 from tests.control.migrations.old_applications import RECORDED
-from tests.features.compose import corpus
 from tests.integration.versions import builds
 from tests.integration.versions.cluster import cluster
 
@@ -29,13 +29,13 @@ BEFORE_RELEASES = "ae7da7db"
 """Release 0.3.0, which runs the commands that start with "0.3.0"."""
 _WITHOUT_BUILDS = """
 from dataclasses import replace
-from holdfast.api.names import STORED_IMAGES
-from holdfast.cli.features.applications import deploy
+from holdfast.api.values.names import STORED_IMAGES
+from holdfast.applications.commands.app import deploy
 async def build(_client, site, dockerfile, _opts):
     tag = dockerfile.read_text().split()[-1]
     return replace(site, image=f"{STORED_IMAGES}{site.name}:{tag}", architecture="amd64")
-from holdfast.api.features.compose import context, names
-from holdfast.cli.features.compose import startup
+from holdfast.applications.compose import context, names
+from holdfast.applications.commands.compose import startup
 async def builds(self, _live):
     built = [name for name in self._selected if "build" in self._project.services[name]]
     image = lambda name: f"{names.PUSHED_IMAGE_PREFIX}{names.object_name(name)}:0a1b"

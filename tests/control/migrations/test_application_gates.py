@@ -8,8 +8,8 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import kinds
 from holdfast.api.objects import stable_addresses, template_namespaces
+from holdfast.applications.model import kinds
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store import formats
 from holdfast.control.store.commands import Key

@@ -8,11 +8,11 @@ import pytest
 
 from holdfast.api import codec, kinds
 from holdfast.api.bulk.batching import BulkKey
-from holdfast.api.features.applications import names, objects, records
-from holdfast.api.features.applications.kinds import APPLICATIONS, RELEASES
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.objects import old_releases
+from holdfast.applications.model import names, objects, records
+from holdfast.applications.model.kinds import APPLICATIONS, RELEASES
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.control.migrations.old_applications import OldShop, backup_of
 from tests.support.releases import Shop, services

@@ -12,8 +12,14 @@ import pytest
 from holdfast.api import codec
 from holdfast.api.applications.v1.applications_pb2 import ApplicationReleaseSpec
 from holdfast.api.core.v1.core_pb2 import Secret
-from holdfast.api.features.applications import (
-    compilation,
+from holdfast.api.features.images import images, oci
+from holdfast.api.objects import applysets, old_releases, stable_addresses
+from holdfast.api.objects.kept_pods import CONFIG_HASH
+from holdfast.api.values.names import STORED_IMAGES
+from holdfast.applications.compiler import compile_application
+from holdfast.applications.controller.migration import leftovers, stored_plans
+from holdfast.applications.controller.migration.manifests import DESCRIBED, data_of, is_described
+from holdfast.applications.model import (
     descriptions,
     kinds,
     names,
@@ -22,14 +28,8 @@ from holdfast.api.features.applications import (
     overrides,
     records,
 )
-from holdfast.api.features.applications.compiler import compile_application
-from holdfast.api.features.applications.restarts import RESTARTED
-from holdfast.api.features.images import images, oci
-from holdfast.api.names import STORED_IMAGES
-from holdfast.api.objects import applysets, old_releases, stable_addresses
-from holdfast.api.objects.kept_pods import CONFIG_HASH
-from holdfast.control.migrations.applications import leftovers, stored_plans
-from holdfast.control.migrations.applications.manifests import DESCRIBED, data_of, is_described
+from holdfast.applications.planner import compilation
+from holdfast.applications.planner.restarts import RESTARTED
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.store.commands import ATOMIC_BYTES_MAX, Key

@@ -6,7 +6,6 @@ import asyncio
 import random
 from typing import Any
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.objects.dependencies import DEPLOYMENTS
 from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
 from holdfast.control.controllers.cronjob import CronJobController
@@ -17,6 +16,7 @@ from holdfast.control.event_budget import EventBudget
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
+from holdfast.system.process.concurrency import in_background
 from tests.control.planning.statuses import condition
 from tests.features.dependencies.manifests import running_world, settle, workload
 from tests.support.diagnosis import named_manifest, set_status

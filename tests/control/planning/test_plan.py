@@ -150,7 +150,7 @@ async def test_a_cluster_that_is_too_large(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 async def test_simulation_is_freed_without_the_cycle_collector() -> None:
-    """Control nodes do not collect cycles among long-lived objects (see api/gc_scheduler.py)."""
+    """Control nodes do not collect cycles among long-lived objects (see `gc_scheduler`)."""
     world = await cluster(node_manifest("n1"))
     await world.create("deployments.apps", workload("web", "500m", 3))
     gc.collect()

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, repair_step
 from holdfast.api.core.v1.core_pb2 import Node
-from holdfast.api.recovery_steps import RecoveryStep, repair_step
 from holdfast.cli.checks.objects import ObjectsFact, check_objects
 from holdfast.cli.checks.table import check_registry
 from holdfast.cli.output.diagnosis import format_diagnosis

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api import times
 from holdfast.api.features.backups import backups
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects.storage.claims import CLAIMS
+from holdfast.api.values import times
 from holdfast.control.features.gateway.certificates.secrets import ORDER_ANNOTATION
 from holdfast.control.planning.diagnosis.autoscalers import AUTOSCALERS
 from tests.control.planning.statuses import OBJECTIVE, condition, with_object

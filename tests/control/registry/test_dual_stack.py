@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.ip_families import family_of
 from holdfast.control.registry import AddressRanges
 from holdfast.control.registry.bootstrap import bootstrap
+from holdfast.system.network.ip_families import family_of
 from tests.support.registry import DUAL, RegistryLab, node, registry_lab, service
 
 IPV6 = AddressRanges(ip_network("fd00:96::/112"), ip_network("fd00:244::/64"), dns_ip="fd00:96::a")

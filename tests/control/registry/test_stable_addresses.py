@@ -9,8 +9,8 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.ip_families import family_of
 from holdfast.api.objects.stable_addresses import ALLOCATED_ANNOTATION, ANNOTATION, allocated
+from holdfast.system.network.ip_families import family_of
 from tests.support.registry import DUAL, RegistryLab, registry_lab, service
 
 

@@ -211,7 +211,7 @@ async def test_a_websocket_that_cannot_be_opened_gets_a_status() -> None:
 async def test_disconnect_cancels_the_handler_and_leaves_no_cycle(sent: bytes) -> None:
     """A reference cycle would leak, because a control node stops scanning long-lived objects.
 
-    See api/gc_scheduler.py.
+    See system/process/gc_scheduler.py.
     """
     started, ended = asyncio.Event(), asyncio.Event()
 

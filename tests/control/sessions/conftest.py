@@ -22,8 +22,8 @@ from holdfast.api import grpc_status as errors
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, not_leader
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.identity import ADMINS, Identity, for_node
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2_grpc
 from holdfast.api.tls import keys

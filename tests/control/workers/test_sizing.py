@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import api_workers
+from holdfast.api.local import api_workers
 from holdfast.control.workers import pool, sizing
 
 

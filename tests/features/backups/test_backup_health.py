@@ -2,12 +2,12 @@
 
 import pytest
 
-from holdfast.api import times
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups, standbys
 from holdfast.api.features.backups.backups import BACKUPS, REPOSITORIES, SCHEDULES
 from holdfast.api.objects.dependencies import DEPLOYMENTS
 from holdfast.api.objects.storage.claims import CLAIMS
+from holdfast.api.values import times
 from holdfast.control.features.backups import coverage_health
 from holdfast.control.features.backups.lifecycle import BackupScheduleController
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

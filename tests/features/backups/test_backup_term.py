@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.features.backups import standbys
 from holdfast.control.event_budget import EventBudget
 from holdfast.control.features.backups.standby.worker import run_standbys
@@ -13,6 +12,7 @@ from holdfast.control.features.backups.term import BackupTerm
 from holdfast.control.informer import subscribed, wait_until
 from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry.ids import IdGenerator
+from holdfast.system.process.concurrency import in_background
 from tests.support.backup_objects import write
 from tests.support.world import World
 

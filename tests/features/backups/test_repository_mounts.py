@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api.mount_table import MountEntry
 from holdfast.control.features.backups.repository_mounts import missing_mount, problem
+from holdfast.system.files.mount_table import MountEntry
 
 ROOT = MountEntry("8:1", "/", "/")
 

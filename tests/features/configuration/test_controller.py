@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 
 from holdfast.api import codec, kinds
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications import stops
 from holdfast.api.objects import configuration, reloader
 from holdfast.api.objects.configuration import CHANGE_CAUSE, COPY_OF, RECORD, ROLL_ON_CHANGE
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.api.rollout.history import pod_template
 from holdfast.api.rollout.status import deployment_status
+from holdfast.applications.model import stops
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.configuration.controllers import RETRY_S, UNUSED_S
 from holdfast.control.registry import Intent, IntentVerb

@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 from holdfast.api import kinds
 from holdfast.api.describe import pages
 from holdfast.api.describe.related import RelatedObjects
-from holdfast.api.features.applications import stops
 from holdfast.api.kinds.columns import pods as pod_columns
 from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import CRON_JOBS, DEPENDS_ON, DEPLOYMENTS, JOBS
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.api.rollout.status import deployment_status
+from holdfast.applications.model import stops
 from holdfast.control.controllers import create_controllers
 from tests.features.dependencies.manifests import (
     end_pods,

@@ -8,11 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.api import codec, names
+from holdfast.api import codec
 from holdfast.api.features.federation import placements
 from holdfast.api.features.federation.rules import default_placement, validate_placement
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.placements.v1.placements_pb2 import Placement
+from holdfast.api.values import names
 
 WEIGHTS = st.dictionaries(st.sampled_from("abcdef"), st.integers(0, 9), min_size=2)
 

@@ -10,10 +10,11 @@ from pathlib import Path
 import orjson
 import pytest
 
-from holdfast.api import gateway_files, kubeconfig
+from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Reflector
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.gateway.gateway import SERVICE_LABEL
+from holdfast.api.local import gateway_files
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.api.tls import bootstrap, certificates, credentials, tokens

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import configured_mounts
+from holdfast.api.advice.recovery_steps import disk_usage_step
 from holdfast.api.features.machines.file_systems import find_faults
 from holdfast.api.features.machines.volume_owners import RECORD, VolumeOwners
-from holdfast.api.recovery_steps import disk_usage_step
+from holdfast.system.files import configured_mounts
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 FSTAB = """

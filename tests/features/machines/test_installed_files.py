@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.api.features.enrollment.cluster_settings import CONTROL_DIR
 from holdfast.api.features.machines.installed_files import find_lost
-from holdfast.api.recovery_files import DAMAGE_NOTE, PEER_HINTS
+from holdfast.api.local.recovery_files import DAMAGE_NOTE, PEER_HINTS
 from holdfast.control.access.ca import CERTIFICATE
 from holdfast.control.cluster import data_files
 from holdfast.control.store.engine import CorruptStoreError

@@ -10,7 +10,7 @@ import pytest
 from holdfast.api.features.machines import forecast, host, reporter, windows
 from holdfast.api.machines.v1.machines_pb2 import Machine, MaintenanceWindow
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
-from holdfast.api.times import parse_time
+from holdfast.api.values.times import parse_time
 
 GIB = 1 << 30
 

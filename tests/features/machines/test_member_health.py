@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.member_rules import member_steps
-from holdfast.api.recovery_steps import repair_step
+from holdfast.api.advice.member_rules import member_steps
+from holdfast.api.advice.recovery_steps import repair_step
 from holdfast.control.features.machines import member_health
 from holdfast.control.features.machines.member_history import MemberHistory
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

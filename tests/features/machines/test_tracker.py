@@ -9,8 +9,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.clocks import ClockSample, cluster_offset_s
-from holdfast.api.concurrency import in_background
+from holdfast.api.advice.clocks import ClockSample, cluster_offset_s
 from holdfast.api.errors import ApiError
 from holdfast.api.features.machines import machines
 from holdfast.api.features.machines.machines import CONTROL, NODE, RESOURCE
@@ -19,6 +18,7 @@ from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
 from holdfast.control.features.machines.tracker import MachineTracker
 from holdfast.control.planning.simulation.virtual_time import VirtualTimeLoop, run_until_idle
 from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember
+from holdfast.system.process.concurrency import in_background
 from tests.support.world import World
 
 REBOOT = Machine(spec={"request": {"id": "1", "action": "Reboot", "disruptive": True}})

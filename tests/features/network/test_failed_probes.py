@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from holdfast.api.advice.recovery_steps import repair_step
 from holdfast.api.objects import load_balancer_pool
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION
 from holdfast.api.objects.network_probes import PROXY_SILENT, FailedProbe, NetworkProbeKind
 from holdfast.api.objects.node_network import BrokenPath, NetworkReport
-from holdfast.api.recovery_steps import repair_step
 from holdfast.control.features.gateway.health.entrances import GatewayEntrance
 from holdfast.control.features.network.failed_probes import diagnose_coverage
 from holdfast.control.planning.diagnosis.context import DiagnosisContext

@@ -22,7 +22,6 @@ from typing import Any
 import numpy as np
 import structlog
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.nodepools.pools import CLAIMS, POOLS
 from holdfast.api.objects import cost, readiness, taints
@@ -38,6 +37,7 @@ from holdfast.control.registry import IdGenerator, Registry
 from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.store.commands import Commit, CommitResult
 from holdfast.control.store.engine import NotLeaderError, UnknownOutcomeError
+from holdfast.system.process.concurrency import cancel_and_wait
 from tests.integration.gateway.haproxy.harness import certificate
 from tests.sim.whole.loop import SimLoop
 from tests.support.objects import pod

@@ -11,7 +11,6 @@ from typing import Any
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Endpoint
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.rotation import rotations
 from holdfast.api.rpc.v1 import cluster_pb2
@@ -22,6 +21,7 @@ from holdfast.control.main import ControlNode
 from holdfast.node import main
 from holdfast.node.config import NodeConfig
 from holdfast.runtime.hollow import HollowTimings
+from holdfast.system.process.concurrency import in_background
 from tests.support.async_waiting import until
 from tests.support.ports import free_port
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool.pools import NAME, RESOURCE
 from holdfast.api.messages import copy_of
@@ -14,6 +13,7 @@ from holdfast.control.features.storagepool.assignments import (
     GROWTH_PAUSE_S,
 )
 from holdfast.control.informer import wait_until
+from holdfast.system.process.concurrency import in_background
 from tests.features.storagepool.pools import leader_of
 from tests.features.storagepool.samples import GI, NODES, add_volume
 

@@ -11,8 +11,8 @@ import grpc
 import pytest
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as service
 
-from holdfast.api import traceparent
 from holdfast.api.features.tracing.otlp_spans import ExportedSpan
+from holdfast.api.values import traceparent
 from holdfast.control.features.tracing.exporter import QUEUE_SPANS_MAX, SpanExporter, SpanSource
 from holdfast.control.trace_settings import GRPC, CollectorSettings, pop_collector
 from tests.support.async_waiting import until

@@ -10,7 +10,6 @@ from types import SimpleNamespace
 import pytest
 
 from holdfast.api import release
-from holdfast.api.concurrency import in_background
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines
 from holdfast.api.features.machines.machines import UpgradeTask
@@ -25,6 +24,7 @@ from holdfast.control.features.upgrades import health, runner
 from holdfast.control.features.upgrades.packages import KEPT_MAX, PackageStore
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
+from holdfast.system.process.concurrency import in_background
 from tests.support.async_waiting import until
 from tests.support.registry import RegistryLab, registry_lab
 

@@ -6,7 +6,6 @@ import math
 
 import pytest
 
-from holdfast.api import history_file as files
 from holdfast.api.features.usage import rings
 from holdfast.api.rpc.v1.usage_history_pb2 import NodeHistoryRequest
 from holdfast.api.rpc.v1.usage_pb2 import NodeUsage
@@ -14,6 +13,7 @@ from holdfast.node.features.usage import history_queries
 from holdfast.node.features.usage.history import ENDED_PODS_MAX, NodeHistory
 from holdfast.node.machine.containers import OUT_OF_MEMORY, ContainerExit
 from holdfast.node.machine.pod import PodMachine
+from holdfast.system.files import history_file as files
 from tests.node.machine.driver import pod
 
 START = 1_800_000_000

@@ -8,11 +8,11 @@ import pytest
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.usage.rings import TimeGrid
-from holdfast.api.history_file import HistoryFile
 from holdfast.api.rpc.v1.usage_history_pb2 import NodeHistoryReply, NodeHistoryRequest
 from holdfast.control.features.usage.ledger import PodPlacement, UsageLedger
 from holdfast.control.features.usage.node_queries import ask_nodes
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
+from holdfast.system.files.history_file import HistoryFile
 
 START = 1_800_000_000
 

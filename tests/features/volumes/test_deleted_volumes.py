@@ -8,10 +8,10 @@ from holdfast.api import identity
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.applications import descriptions, stored_variables
 from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
 from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage
+from holdfast.applications.model import descriptions, stored_variables
 from holdfast.control.controllers.persistentvolume import (
     ClaimBinder,
     VolumeLifecycleController,

@@ -10,10 +10,10 @@ import json
 import time
 from pathlib import Path
 
-from holdfast.api import times
 from holdfast.api.features.backups import backups
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.objects.dependencies import DEPENDS_ON
+from holdfast.api.values import times
 from holdfast.control.features.gateway.certificates.issuers import SETTINGS_NAME
 from holdfast.control.features.gateway.certificates.secrets import ORDER_ANNOTATION
 from tests.integration.observability import failures

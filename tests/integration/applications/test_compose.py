@@ -1,4 +1,4 @@
-"""Run the projects of tests/features/compose/projects/ on real containers.
+"""Run the projects of tests/applications/compose/projects/ on real containers.
 
 No registry is reachable, so the images are stand-ins that contain Debian's nginx, PostgreSQL, Redis
 and Python. Each build copies a Flask program onto the Python image.
@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.runtime.images.archive import LayerEntry
-from tests.features.compose import corpus
+from tests.applications.compose import corpus
 from tests.machines.light import public_images
 from tests.machines.light.public_images import RECIPES, Recipe
 from tests.support.busybox import static_busybox

@@ -18,7 +18,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from holdfast.api import ready
+from holdfast.system.process import ready
 from tests.integration.node.harness import WAIT_S, ScenarioCluster
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import machine_identity
+from holdfast.api.local import machine_identity
 from tests.support.cluster import cluster, node_address
 from tests.support.waiting import until
 

@@ -13,7 +13,7 @@ from enum import StrEnum
 from fnmatch import fnmatch
 from typing import NamedTuple
 
-from holdfast.api.recovery_steps import RecoveryStep
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from tests.integration.drills.labs import DrillLab
 from tests.integration.drills.observer import ClusterObserver
 from tests.support.installed_cluster import FIRST, InstalledCluster

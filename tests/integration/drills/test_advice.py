@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import pytest
 
-from holdfast.api import times
+from holdfast.api.values import times
 from tests.cli.advice import cure, follow_advice, problems
 from tests.cli.federated import federated_clusters
 from tests.integration.data_protection.applications import CLAIM, addition

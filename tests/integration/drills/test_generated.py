@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 import pytest
 
-from holdfast.api import outside_programs
+from holdfast.system.packages import outside_programs
 from tests.integration.drills import earlier_copies, inventory, owners_and_mounts, program_faults
 from tests.integration.drills.accidents import Accident, NoEffectError, survive
 from tests.integration.drills.drill import Drill, say

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from holdfast.api import quantity
+from holdfast.api.values import quantity
 from holdfast.node.agent import allocatable, log_rotation
 from holdfast.node.eviction.thresholds import EvictionSettings
 from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome, say

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api import machine_identity
+from holdfast.api.local import machine_identity
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.control.registry.deleted_nodes import DELETED_AT
 from tests.integration.drills.drill import EFFECT_S, Drill, DrillOutcome

@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from holdfast.api import atomic_files, ready, storage_files
 from holdfast.api.features.storagepool import keys
+from holdfast.api.local import storage_files
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment, VolumeKey
 from holdfast.storaged.clients import kernel
 from holdfast.storaged.csi.controller import ReplicatedController
@@ -19,6 +19,8 @@ from holdfast.storaged.csi.node import ReplicatedMounter
 from holdfast.storaged.csi.server import ReplicatedDriver
 from holdfast.storaged.csi.subvolumes import SharedVolumes
 from holdfast.storaged.pool.member import PoolMember
+from holdfast.system.files import atomic_files
+from holdfast.system.process import ready
 
 NODE_DIR = Path("/var/lib/holdfast/node")
 SOCKET, ATTACHMENT, BROKEN = (Path("/root", name) for name in ("csi", "attachment", "broken"))

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import gateway_files
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.local import gateway_files
 from holdfast.api.tls import credentials
 from holdfast.control.access.ca import open_ca
 from holdfast.control.access.listeners import ServerCertificate

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import package_files
+from holdfast.system.packages import package_files
 from tests.integration.ansible import released
 from tests.integration.ansible.playbooks import run_playbook
 from tests.integration.lifecycle import applications

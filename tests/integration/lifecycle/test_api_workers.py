@@ -14,8 +14,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from holdfast.api import package_files, release
+from holdfast.api import release
 from holdfast.api.identity import Identity
+from holdfast.system.packages import package_files
 from tests.integration.workers.nodes import MAPS, ControlProcess, binding, named
 from tests.machines import packages, sets
 from tests.support.installed_cluster import FIRST, WAIT_S, InstalledCluster

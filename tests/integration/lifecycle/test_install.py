@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import package_files
 from holdfast.api.tls import tokens
+from holdfast.system.packages import package_files
 from tests.integration.ansible.playbooks import assert_no_token_leaked
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.traces import traces

@@ -16,7 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import package_files, release
+from holdfast.api import release
+from holdfast.system.packages import package_files
 from tests.integration.lifecycle import applications
 from tests.integration.lifecycle.applications import ApplicationUsers, under_load
 from tests.machines import packages, sets

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from bundle import ROOT
-from holdfast.api import package_files
+from holdfast.system.packages import package_files
 from tests.machines import packages, sets
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1500)]

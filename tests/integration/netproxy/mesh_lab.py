@@ -14,7 +14,6 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.objects import node_network
 from holdfast.api.objects.node_network import EncryptionStage, NetworkReport
 from holdfast.api.rpc.v1.network_paths_pb2 import MeasuredPath, NodePaths
@@ -22,6 +21,7 @@ from holdfast.netproxy import main, modes, snapshot
 from holdfast.netproxy.agent import ProxyAgent
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, NODES, SERVICES
 from holdfast.netproxy.config import NetproxyConfig, ProxyMode
+from holdfast.system.process.concurrency import in_background
 from tests.machines.bridges import Bridge
 from tests.machines.namespaces import Namespace
 from tests.netproxy.builders import endpoints, node, service

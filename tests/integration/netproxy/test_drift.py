@@ -16,7 +16,6 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.objects.node_network import STAGE, EncryptionStage
 from holdfast.api.tls.credentials import proxies_socket
 from holdfast.netproxy import snapshot
@@ -25,6 +24,7 @@ from holdfast.netproxy.policy import checkpoint
 from holdfast.netproxy.policy.state import PolicyState
 from holdfast.netproxy.wireguard import device
 from holdfast.node.agent.proxy_listener import ProxyListener
+from holdfast.system.process.concurrency import in_background
 from tests.integration.netproxy import topology
 from tests.machines.light.programs import Program
 from tests.netproxy.builders import endpoints, node, service

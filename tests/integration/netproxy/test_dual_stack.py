@@ -20,7 +20,6 @@ import dns.message
 import pytest
 from google.protobuf.message import Message
 
-from holdfast.api.ip_families import FAMILIES, IPV6
 from holdfast.netproxy import conntrack, modes, snapshot
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, NODES, SERVICES
 from holdfast.netproxy.config import ProxyMode
@@ -33,6 +32,7 @@ from holdfast.netproxy.forwarding import (
     ServicePort,
 )
 from holdfast.netproxy.routes import sysctls
+from holdfast.system.network.ip_families import FAMILIES, IPV6
 from tests.integration.netproxy import topology
 from tests.integration.netproxy.topology import PODS, Topology, add_ipv6, create_topology, serve
 from tests.machines.light.programs import Program

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from holdfast.api.cloud_metadata import DMI_VARIABLE
-from holdfast.api.host_addresses import DETECTION_MARKER
 from holdfast.api.objects.node_network import NAT_ADDRESS
+from holdfast.system.network.cloud_metadata import DMI_VARIABLE
+from holdfast.system.network.host_addresses import DETECTION_MARKER
 from tests.machines.light.programs import Program
 from tests.machines.networks import nat, topologies
 from tests.machines.networks.internet import MachineNetwork, NetworkMachine

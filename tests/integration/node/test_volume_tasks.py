@@ -10,13 +10,13 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import structlog.testing
 
-from holdfast.api.concurrency import shield
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.rpc.v1 import volume_tasks_pb2 as tasks
 from holdfast.node.features.backups import restore
 from holdfast.node.volumedata import capture, pause
 from holdfast.node.volumedata.mirror import DirectoryMirror
+from holdfast.system.process.concurrency import shield
 from tests.integration.node.volume_nodes import (
     MOUNTED,
     SOURCE,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import storage_files
+from holdfast.api.local import storage_files
 from tests.machines.light import storage_pools
 from tests.support.cluster import HOLDFAST, cluster
 

@@ -16,9 +16,9 @@ from functools import partial
 
 import pytest
 
-from holdfast.api import storage_files
 from holdfast.api.features.storagepool import pools
 from holdfast.api.features.storagepool.pools import PoolPhase
+from holdfast.api.local import storage_files
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.storaged.pool import devices
 from tests.integration.node.devices import device  # noqa: F401

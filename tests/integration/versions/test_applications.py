@@ -13,11 +13,11 @@ import pytest
 
 from holdfast.api import kubeconfig, release
 from holdfast.api.client import Client
-from holdfast.api.features.applications.kinds import APPLICATIONS, RELEASES
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.features.backups.restore.runner import RestoreRunner
 from holdfast.api.objects import old_releases
+from holdfast.applications.model.kinds import APPLICATIONS, RELEASES
 from holdfast.control import restore
 from holdfast.control.store.replicated.loader import InitialState
 from tests.control.migrations.old_applications import backup_of

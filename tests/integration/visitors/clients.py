@@ -20,7 +20,7 @@ from h2.connection import ConnectionState, H2Connection
 from h2.errors import ErrorCodes
 from h2.exceptions import InvalidBodyLengthError, StreamClosedError
 
-from holdfast.api.concurrency import in_background
+from holdfast.system.process.concurrency import in_background
 from tests.integration.visitors.visits import WARM_UP_PATH, DrainingReader, Visit
 
 _ATTEMPTS_MAX = 3

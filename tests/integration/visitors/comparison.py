@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from holdfast.api.phrases import list_first
+from holdfast.system.text.phrases import list_first
 from tests.integration.visitors.cases import BEFORE_RESPONSE, Case
 from tests.integration.visitors.proxies import LoggedRequest
 from tests.integration.visitors.visits import Visit

@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy import process
@@ -17,6 +16,7 @@ from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
 from holdfast.gateway.metrics.receiver import receive_lines
+from holdfast.system.process.concurrency import in_background
 from tests.integration.gateway.haproxy.harness import (
     RunningPlane,
     backend,

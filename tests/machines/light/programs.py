@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.api import ready
+from holdfast.system.process import ready
 from tests.machines.namespaces import ROOT, Namespace
 
 READY_S = 60.0

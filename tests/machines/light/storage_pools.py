@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.api import storage_files
 from holdfast.api.features.storagepool import pools
+from holdfast.api.local import storage_files
 from holdfast.api.objects.storage import replicated
 from tests.support.cluster import HOLDFAST, Cluster, cluster
 from tests.support.waiting import until

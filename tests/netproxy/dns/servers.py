@@ -11,7 +11,7 @@ import dns.flags
 import dns.message
 import dns.rcode
 
-from holdfast.api.dns_clients import DnsClients
+from holdfast.api.local.dns_clients import DnsClients
 from holdfast.netproxy.cluster_state import ProxyState
 from holdfast.netproxy.dns.server import DnsServer
 from holdfast.netproxy.dns.upstream import UpstreamResolver

@@ -12,7 +12,7 @@ import dns.message
 import dns.rcode
 import pytest
 
-from holdfast.api.dns_clients import DnsClient, DnsClients
+from holdfast.api.local.dns_clients import DnsClient, DnsClients
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, SERVICES
 from holdfast.netproxy.dns import server as server_module
 from holdfast.netproxy.dns import upstream as upstream_module

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.log_retention import ArchiveBudget
+from holdfast.api.log_files.log_retention import ArchiveBudget
 from holdfast.node import host, nodestatus
 from holdfast.node.__main__ import build_config, command
 from holdfast.node.agent import cni, log_rotation

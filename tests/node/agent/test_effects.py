@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api import mount_table
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.mount_table import MountEntry
 from holdfast.api.objects.node_network import DIVERGED
 from holdfast.node.agent.effects import HEAL_AFTER, REPORT_AFTER, EffectCallbacks, EffectChecker
+from holdfast.system.files import mount_table
+from holdfast.system.files.mount_table import MountEntry
 from tests.node.agent.cgroups import ID, occupy
 from tests.node.agent.harness import AgentHarness, pod, running
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from holdfast.api import storage_files
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.log_retention import ArchiveBudget
+from holdfast.api.local import storage_files
+from holdfast.api.log_files.log_retention import ArchiveBudget
 from holdfast.node.agent import allocatable, log_rotation
 from holdfast.node.agent.settings import AgentSettings
 from holdfast.node.cgroups import CgroupManager

@@ -7,12 +7,12 @@ import shutil
 
 import pytest
 
-from holdfast.api.concurrency import in_background
-from holdfast.api.metrics import unix_socket
 from holdfast.netproxy.reporter import AgentReporter
 from holdfast.node.agent import cni, log_rotation, proxy_listener
 from holdfast.node.agent.housekeeping import NodeHousekeeper
 from holdfast.runtime.hostports import NETWORK
+from holdfast.system.metrics import unix_socket
+from holdfast.system.process.concurrency import in_background
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.node.agent.observability import AgentObservability
+from holdfast.system.metrics.histogram import BucketCounts
 from tests.node.agent.harness import AgentHarness
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from holdfast.api.concurrency import in_background
-from holdfast.api.metrics import unix_socket
 from holdfast.api.objects.network_probes import SOCKET
 from holdfast.node.agent.proxy_monitor import ProxyMonitor
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE, NodeHealth
+from holdfast.system.metrics import unix_socket
+from holdfast.system.process.concurrency import in_background
 
 
 async def test_the_condition_is_unknown_until_netproxy_answers(tmp_path: Path) -> None:

@@ -15,7 +15,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from holdfast.api.concurrency import in_background
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.storage.fencing import ANNOTATION
 from holdfast.node import host
@@ -23,6 +22,7 @@ from holdfast.node.fencing import __main__ as program
 from holdfast.node.fencing import manager, protocol, signals
 from holdfast.node.fencing.protocol import FencedPod, FencedPods
 from holdfast.node.machine.state import SandboxState
+from holdfast.system.process.concurrency import in_background
 from tests.support.async_waiting import until
 
 

@@ -5,11 +5,11 @@ import os
 
 import pytest
 
-from holdfast.api.accounts import UserDatabase
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications.http_ports import usual_port
+from holdfast.applications.model.http_ports import usual_port
 from holdfast.node.features.images import inspection
 from holdfast.node.volumes import account_files
+from holdfast.system.files.accounts import UserDatabase
 
 PASSWD = "root:x:0:0::/:/bin/sh\nbroken\napp:x:1000:100::/:\nodd:x:one:two::/:\n"
 GROUPS = "root:x:0:\nstaff:x:50:app\n"

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from holdfast.api import log_retention
-from holdfast.api.log_retention import ArchiveBudget, ArchivedFile
+from holdfast.api.log_files import log_retention
+from holdfast.api.log_files.log_retention import ArchiveBudget, ArchivedFile
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.node.features.log_search.search import NodeSearch
 from holdfast.node.logs import segments

@@ -7,12 +7,12 @@ import asyncio
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from holdfast.api.metrics import unix_socket
-from holdfast.api.metrics.exposition import MetricFamily, MetricsText
-from holdfast.api.metrics.histogram import BucketCounts
 from holdfast.node.metrics.containers import CgroupMeasurement, CgroupSubject, cadvisor_text
 from holdfast.node.metrics.pods import TerminationCounter
 from holdfast.node.stats.cgroup_metrics import CgroupMetricsReader, DiskIo
+from holdfast.system.metrics import unix_socket
+from holdfast.system.metrics.exposition import MetricFamily, MetricsText
+from holdfast.system.metrics.histogram import BucketCounts
 from tests.node.machine.driver import PodDriver, pod
 
 V1 = {

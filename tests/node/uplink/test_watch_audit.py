@@ -10,8 +10,8 @@ import pytest
 
 from holdfast.api.client import Client, EventType, Reflector
 from holdfast.api.client.watch_audit import AuditedWatch, StaleWatchError, WatchAuditor
-from holdfast.api.concurrency import in_background
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.system.process.concurrency import in_background
 from tests.support.async_waiting import until
 from tests.support.rpc_server import Site, site
 

@@ -21,7 +21,15 @@ from pathlib import Path
 from tests.sim.mutants.planted import MUTANTS, SEEDS, Mutant
 
 ROOT = Path(__file__).parents[3]
-COPIED = ("api", "control", "node", "tests/control/controllers", "tests/sim")
+COPIED = (
+    "api",
+    "applications",
+    "control",
+    "node",
+    "system",
+    "tests/control/controllers",
+    "tests/sim",
+)
 """The directories that the simulation needs, which are copied before a bug is planted."""
 
 

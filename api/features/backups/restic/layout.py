@@ -15,9 +15,9 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
-from holdfast.api import text_encoding
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask
+from holdfast.api.values import text_encoding
 
 PASSWORD = "password"  # noqa: S105
 S3_KEY_ID = "AWS_ACCESS_KEY_ID"

@@ -18,11 +18,12 @@ from collections import deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from pathlib import Path
 
-from holdfast.api import installed_programs, outside_programs, proxy_variables
-from holdfast.api.concurrency import shield
 from holdfast.api.features.backups.restic import failures, layout
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
+from holdfast.system.network import proxy_variables
+from holdfast.system.packages import installed_programs, outside_programs
+from holdfast.system.process.concurrency import shield
 
 ERROR_LINES_MAX = 10_000
 LINE_BYTES_MAX = 1 << 20

@@ -15,11 +15,11 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.features.backups.restic import failures, process
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.features.backups.restic.process import ResticProcess
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
+from holdfast.system.process.concurrency import cancel_and_wait
 
 DATA = "data"
 """The directory at the top of a volume's snapshot."""

@@ -11,9 +11,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api import phrases, times
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
+from holdfast.api.values import times
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

@@ -12,7 +12,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.backups import BackupSkipReason
@@ -26,6 +25,7 @@ from holdfast.api.features.backups.restore.objects import (
     value_at,
 )
 from holdfast.api.objects.storage import claims
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from holdfast.api.features.backups.restore.choice import RestoreSources

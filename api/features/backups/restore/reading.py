@@ -17,7 +17,7 @@ from holdfast.api.features.backups.restore import combination, copy_checks, plan
 from holdfast.api.features.backups.restore.choice import RestoreSources
 from holdfast.api.features.backups.restore.objects import BackupContents, JsonObject, RestoreScope
 from holdfast.api.objects.storage import claims, replicated
-from holdfast.api.phrases import size_text
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

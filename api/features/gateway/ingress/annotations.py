@@ -17,11 +17,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from holdfast.api import names
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import directives, protections, values
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.rpc.v1 import gateways_pb2 as routing
+from holdfast.api.values import names
 
 if TYPE_CHECKING:
     from holdfast.api.networking.v1.networking_pb2 import Ingress

@@ -13,9 +13,9 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from holdfast.api import names
 from holdfast.api.rpc.v1.gateways_pb2 import PathChange, RequestRedirect
-from holdfast.api.sized_caches import sized_cache
+from holdfast.api.values import names
+from holdfast.system.structures.sized_caches import sized_cache
 
 TEXT_CHARACTERS_MAX = 2048
 LIST_ITEMS_MAX = 1000

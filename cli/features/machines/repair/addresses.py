@@ -7,11 +7,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from holdfast.api import atomic_files, host_addresses, ip_families
-from holdfast.api.atomic_files import Durability
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.recovery_files import PEER_HINTS
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
+from holdfast.api.local.recovery_files import PEER_HINTS
 from holdfast.api.tls import credentials
 from holdfast.cli.features.machines import contact, host, layout, settings, systemd, units
 from holdfast.cli.features.machines.installation import report
@@ -19,6 +17,9 @@ from holdfast.cli.features.machines.repair import preconditions
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.settings import MachineSettings
 from holdfast.cli.features.machines.switch import PROGRAMS
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability
+from holdfast.system.network import host_addresses, ip_families
 
 _HINTS = layout.CONTROL_DIR / PEER_HINTS
 _CREDENTIALS = (layout.CREDENTIALS, layout.NODE_DIR / "gateway/credentials")

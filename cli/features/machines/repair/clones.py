@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from holdfast.api import machine_identity
+from holdfast.api.advice.recovery_steps import replacement_step
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.recovery_steps import replacement_step
+from holdfast.api.local import machine_identity
 from holdfast.api.tls.tokens import JoinTarget
 from holdfast.cli.features.machines import cloned_state, contact, join, layout
 from holdfast.cli.features.machines.repair import node

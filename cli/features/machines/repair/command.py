@@ -12,15 +12,15 @@ from typing import Any
 
 import click
 
-from holdfast.api import host_addresses, ip_families
+from holdfast.api.advice.recovery_steps import applicable
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.recovery_files import PEER_HINTS_MAX
-from holdfast.api.recovery_steps import applicable
+from holdfast.api.local.recovery_files import PEER_HINTS_MAX
 from holdfast.cli import confirmation
 from holdfast.cli.features.machines import host, installation, join, releases
 from holdfast.cli.features.machines.repair import disks, finders, permissions, preconditions, rounds
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.switch import ReleaseSwitcher
+from holdfast.system.network import host_addresses, ip_families
 
 _POLL_S = 2.0
 

@@ -12,13 +12,11 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from holdfast.api import atomic_files, ip_families
-from holdfast.api.atomic_files import Durability, is_lost
+from holdfast.api.advice.member_rules import new_cluster_step
+from holdfast.api.advice.recovery_steps import Precondition, RecoveryStep, shell_line
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.member_rules import new_cluster_step
-from holdfast.api.recovery_files import DAMAGE_NOTE, IMAGES
-from holdfast.api.recovery_steps import Precondition, RecoveryStep, shell_line
+from holdfast.api.local.recovery_files import DAMAGE_NOTE, IMAGES
 from holdfast.api.tls.tokens import JoinTarget
 from holdfast.cli import access, members, quorum
 from holdfast.cli.features.backups import download
@@ -33,6 +31,9 @@ from holdfast.cli.features.machines import (
 )
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.system.files import atomic_files
+from holdfast.system.files.atomic_files import Durability, is_lost
+from holdfast.system.network import ip_families
 
 _CA, _KEY = (layout.CONTROL_DIR / "authority" / name for name in ("ca.pem", "ca.key"))
 _RESCUED = layout.DATA / "rescued.backup"

@@ -16,10 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from holdfast.api import configured_mounts, mount_table
-from holdfast.api.configured_mounts import ConfiguredMount
+from holdfast.api.advice.recovery_steps import RecoveryStep, disk_usage_step, shell_line
 from holdfast.api.errors import ApiError
-from holdfast.api.recovery_steps import RecoveryStep, disk_usage_step, shell_line
 from holdfast.cli.features.machines import (
     installation,
     layout,
@@ -30,6 +28,8 @@ from holdfast.cli.features.machines import (
 from holdfast.cli.features.machines.repair import services
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.runtime import endpoints
+from holdfast.system.files import configured_mounts, mount_table
+from holdfast.system.files.configured_mounts import ConfiguredMount
 
 _DATA = (layout.DATA, layout.CONTROL_DIR, layout.NODE_DIR, layout.NODE_DIR / "volumes")
 _HIDDEN = tuple(map(Path, ("/home", "/root", "/tmp", "/var/tmp")))  # noqa: S108

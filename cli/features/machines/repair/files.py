@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.errors import ApiError
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.cli.features.machines import (
     drift,
     host,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.api.tls import credentials
 from holdfast.api.tls.tokens import JoinTarget
 from holdfast.cli.features.machines import cluster_calls, contact, installation, join, layout

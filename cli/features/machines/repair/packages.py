@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from holdfast.api import apt, installed_programs, outside_programs
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.recovery_steps import RecoveryStep
 from holdfast.cli.features.machines import host_files, systemd
 from holdfast.cli.features.machines.repair import services
 from holdfast.cli.features.machines.repair.repairs import Repair, RepairOptions
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.system.packages import apt, installed_programs, outside_programs
 
 
 def find(machine: MachineSettings, _options: RepairOptions) -> Iterator[Repair]:

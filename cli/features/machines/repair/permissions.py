@@ -13,9 +13,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from holdfast.api.advice.recovery_steps import volume_owners_step
 from holdfast.api.features.machines.file_systems import OTHERS_WRITE
 from holdfast.api.features.machines.volume_owners import VolumeOwners
-from holdfast.api.recovery_steps import volume_owners_step
 from holdfast.cli.checks.collectors import files
 from holdfast.cli.features.machines import layout, purge, releases
 from holdfast.cli.features.machines.repair import services

@@ -5,13 +5,13 @@ from __future__ import annotations
 import contextlib
 import socket
 
-from holdfast.api import host_addresses, ip_families
+from holdfast.api.advice.member_rules import VoterCount
+from holdfast.api.advice.recovery_steps import Precondition
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.member_rules import VoterCount
-from holdfast.api.recovery_files import PEER_HINTS
-from holdfast.api.recovery_steps import Precondition
+from holdfast.api.local.recovery_files import PEER_HINTS
 from holdfast.cli.features.machines import cluster_calls, contact, host, layout
 from holdfast.cli.features.machines.settings import MachineSettings
+from holdfast.system.network import host_addresses, ip_families
 
 _CONNECT_S = 1.5
 

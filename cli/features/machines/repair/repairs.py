@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from holdfast.api.recovery_steps import RecoveryStep
+from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.tls.tokens import JoinTarget
 
 

@@ -8,11 +8,11 @@ from dataclasses import replace
 from functools import partial
 
 from holdfast.api import kinds
+from holdfast.api.advice.member_rules import new_cluster_step
+from holdfast.api.advice.recovery_steps import Precondition, RecoveryStep, repair_step
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines.installed_files import REQUESTS
-from holdfast.api.member_rules import new_cluster_step
-from holdfast.api.recovery_steps import Precondition, RecoveryStep, repair_step
 from holdfast.cli.features.machines import (
     cluster_calls,
     contact,

@@ -25,10 +25,10 @@ from requests.adapters import HTTPAdapter
 from requests.utils import should_bypass_proxies
 from urllib3.util import connection as urllib3_connection
 
-from holdfast.api.ip_families import host_port
 from holdfast.control.features.alerts.sender import failures, restrictions
 from holdfast.control.features.alerts.sender.destinations import CONNECT_TIMEOUT_S
 from holdfast.control.features.alerts.sender.protocol import AddressPolicy
+from holdfast.system.network.ip_families import host_port
 
 _REQUEST_EVENTS = ("socket.connect", "socket.sendto", "syslog.syslog", "subprocess.Popen")
 """The audit events with which a message can leave the process."""

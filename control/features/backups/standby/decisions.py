@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import phrases
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, restores
@@ -32,6 +31,7 @@ from holdfast.api.features.federation import placements
 from holdfast.api.kinds.columns.storage import LEGACY_CLASS_ANNOTATION
 from holdfast.api.objects.storage import claims
 from holdfast.api.objects.template_namespaces import KINDS, TEMPLATES_FOR
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

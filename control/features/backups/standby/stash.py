@@ -21,10 +21,10 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import standbys
 from holdfast.api.features.backups.restore.objects import JsonObject, is_server_side_applied
 from holdfast.api.features.backups.restore.reading import OBJECTS_BYTES_MAX
-from holdfast.api.phrases import size_text
 from holdfast.control.features.backups.archive import ArchiveSelection
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.timeslice import Slices
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.standbys.v1.standbys_pb2 import Standby

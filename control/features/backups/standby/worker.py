@@ -15,8 +15,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.backoff import backoff_s
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups, standbys
 from holdfast.api.features.backups.restic.failures import ResticError
@@ -31,6 +29,8 @@ from holdfast.control.features.backups.standby.decisions import StandbyTarget
 from holdfast.control.features.backups.standby.objects import StandbyObjects
 from holdfast.control.features.backups.standby.stash import ObjectStash, StashedBackup
 from holdfast.control.features.backups.standby.volumes import StandbyVolumes
+from holdfast.system.process.backoff import backoff_s
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from holdfast.api.backups.v1.backups_pb2 import Backup

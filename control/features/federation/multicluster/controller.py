@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families, kinds
+from holdfast.api import kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.features.federation import federation, multicluster
 from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
@@ -41,6 +41,7 @@ from holdfast.control.features.federation.multicluster import (
 from holdfast.control.features.federation.multicluster.imports import Condition
 from holdfast.control.features.federation.multicluster.membership import ClusterSet, cluster_set_of
 from holdfast.control.registry.addresses import cidrs
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Service

@@ -18,12 +18,12 @@ from holdfast.api.crd.objects import content_of
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.federation import multicluster
 from holdfast.api.features.federation.rules import validate_export_metadata
-from holdfast.api.ip_families import parse_address
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.multicluster.v1.multicluster_pb2 import ExportedService
 from holdfast.api.objects import intorstring, topology
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.rules.services import HEADLESS
+from holdfast.system.network.ip_families import parse_address
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

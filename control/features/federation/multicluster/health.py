@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.federation import multicluster
 from holdfast.api.objects import topology
-from holdfast.api.phrases import format_count
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.federation.multicluster import conflicts, exports
 from holdfast.control.features.federation.multicluster.membership import cluster_set_of
@@ -20,6 +19,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 from holdfast.control.planning.diagnosis.services import SLICES
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

@@ -8,13 +8,13 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from holdfast.api import names
 from holdfast.api.core.v1.core_pb2 import Namespace
 from holdfast.api.errors import ApiError, Cause, Reason, invalid
 from holdfast.api.features.federation import federation, placements
 from holdfast.api.messages import ApiObject
 from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.field_errors import FieldErrors
+from holdfast.api.values import names
 from holdfast.control.access.authorization import decide
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.strategies.generic import Strategy

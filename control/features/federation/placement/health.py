@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError
 from holdfast.api.features.federation import federation, placements
 from holdfast.api.objects import conditions, template_namespaces
-from holdfast.api.phrases import format_count
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import revisions
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.planning.workloads import ROLLING
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.placements.v1.placements_pb2 import Placement, UnreadyTemplate

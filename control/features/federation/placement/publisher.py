@@ -15,9 +15,9 @@ import holdfast.control.cache.served_kinds as served_kinds
 from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation import placements
 from holdfast.api.objects import events, template_namespaces
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.placements.v1.placements_pb2 import PlacedObject, PlacedObjectSpec
 from holdfast.control.controllers.reconcile import (
     NOTHING,

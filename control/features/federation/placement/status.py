@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation import placements
 from holdfast.api.features.federation.placements import PlacedPhase
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, events, template_namespaces
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.placements.v1.placements_pb2 import Placement, PlacementStatus, UnreadyTemplate
 from holdfast.api.rollout import status as rollout_status
 from holdfast.control.controllers.reconcile import (

@@ -14,13 +14,14 @@ from hashlib import sha256
 from ipaddress import ip_network
 from typing import NamedTuple
 
-from holdfast.api import ip_families, names, node_addresses
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.federation.peer_nodes import PeerRouting, parse_range
-from holdfast.api.ip_families import FAMILIES, IpRange, is_subrange, parse_unicast
 from holdfast.api.objects import node_network, readiness, topology
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
+from holdfast.api.values import names, node_addresses
 from holdfast.control.features.federation.members import FederationView
+from holdfast.system.network import ip_families
+from holdfast.system.network.ip_families import FAMILIES, IpRange, is_subrange, parse_unicast
 
 ROUTING_LABEL = "holdfast.dev/pod-routing"
 """With the value "external" on either of two members, Holdfast adds no routes between them."""

@@ -17,9 +17,9 @@ from holdfast.api import identity
 from holdfast.api.client import Client, Event, EventType, Reflector
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.federation.peer_nodes import RESOURCE, PeerRouting
 from holdfast.api.objects import events
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.peernodes.v1.peernodes_pb2 import PeerNode
 from holdfast.control.cache import CacheUpdate
 from holdfast.control.features.federation.members import FederationView

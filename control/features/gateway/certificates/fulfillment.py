@@ -16,8 +16,7 @@ import threading
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TypeVar
 
-from holdfast.api import identity, imports
-from holdfast.api.concurrency import TaskSet, cancel_and_wait
+from holdfast.api import identity
 from holdfast.api.core.v1.core_pb2 import ConfigMap, Secret
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
@@ -32,6 +31,8 @@ from holdfast.control.features.gateway.certificates.orders import (
     digest,
 )
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.process import imports
+from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -19,10 +19,10 @@ from functools import cached_property
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.features.gateway.gateway import GATEWAYS
 from holdfast.api.objects.rules.services import HEADLESS
 from holdfast.api.objects.template_namespaces import is_template
+from holdfast.api.values import names
 from holdfast.control.features.gateway.certificates import orders
 from holdfast.control.features.gateway.certificates.requesters import (
     CertificateRequester,

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 
-from holdfast.api import names
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION, SETTINGS_NAMESPACE
+from holdfast.api.values import names
 from holdfast.control.features.gateway.certificates.dns01.solvers import (
     ALL_NAMESPACES,
     DnsSolver,

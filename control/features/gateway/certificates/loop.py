@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 import structlog
 
 from holdfast.api import kinds
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
 from holdfast.api.objects import template_namespaces
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.events import EventInfo, EventSeverity, EventSource
 from holdfast.control.access import trust
 from holdfast.control.controllers.reconcile import ReconcileKey

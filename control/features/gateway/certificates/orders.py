@@ -20,8 +20,8 @@ from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from holdfast.api import backoff
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
+from holdfast.system.process import backoff
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cryptography import x509
 
-from holdfast.api import times
+from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Secret

@@ -12,22 +12,22 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from holdfast.api import identity
-from holdfast.api.concurrency import wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.objects.events import EventSource
-from holdfast.api.side_work import log_failure
 from holdfast.control.controllers.updates import event_about
 from holdfast.control.features.gateway.certificates import issuers, renewal_info, secrets
 from holdfast.control.features.gateway.certificates.fulfillment import CONTROLLER, in_daemon_thread
 from holdfast.control.features.gateway.certificates.renewal_info import POLL_S_MIN, RenewalAnswer
 from holdfast.control.registry.intents import Intent
 from holdfast.control.timeslice import Slices
+from holdfast.system.process.concurrency import wait_for_event
+from holdfast.system.process.side_work import log_failure
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from holdfast.api.event_correlator import RecordedEvent
+    from holdfast.api.objects.event_correlator import RecordedEvent
     from holdfast.control.cache import Cache
     from holdfast.control.controllers.reconcile import ReconcileKey
     from holdfast.control.features.gateway.certificates.issuers import CertificateIssuer

@@ -8,17 +8,18 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api import multimaps, names
 from holdfast.api.core.v1.core_pb2 import ObjectReference
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
+from holdfast.api.values import names
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 from holdfast.control.features.gateway.controllers.gateway_api import gateways
 from holdfast.control.features.gateway.controllers.gateway_api.objects import object_key, spec_of
 from holdfast.control.features.gateway.controllers.gateway_api.parents import parse_listener
 from holdfast.control.features.gateway.controllers.ingress import frontends, translation
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta

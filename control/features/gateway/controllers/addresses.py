@@ -13,7 +13,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import host_ports, load_balancer_pool
 from holdfast.api.objects.conditions import condition, set_condition
@@ -34,6 +33,7 @@ from holdfast.control.features.gateway.controllers.inventory import (
     GatewayInventory,
     is_gateway_service,
 )
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -20,7 +20,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families, kinds
+from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.features.gateway import gateway
@@ -58,6 +58,7 @@ from holdfast.control.features.gateway.controllers.inventory import (
     is_gateway_service,
 )
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Hashable, Iterable, Mapping, Sequence

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import ip_families, node_addresses
 from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import conditions, events, readiness, taints
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, is_leaving_for_reboot
 from holdfast.api.objects.rules.endpoints import endpoint_ip
+from holdfast.api.values import node_addresses
 from holdfast.control.controllers.reconcile import ClusterView, ReconcileKey
 from holdfast.control.sessions import node_updates
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import repair_step
 from holdfast.api.objects.readiness import condition
-from holdfast.api.recovery_steps import repair_step
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.features.gateway.controllers.endpoints import GatewayConnections

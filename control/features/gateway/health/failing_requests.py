@@ -21,7 +21,6 @@ from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.release_marks import STOPPED
 from holdfast.api.objects.stalled_requests import STALLED_MS
-from holdfast.api.phrases import format_count
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.gateway.health import gateway_api, ingresses, policies
 from holdfast.control.features.gateway.health.wording import owner_key
@@ -33,6 +32,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext, format
 from holdfast.control.planning.diagnosis.result import Diagnosis, LogSource
 from holdfast.control.planning.diagnosis.rules import HealthRules
 from holdfast.control.store.commands import Key
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

@@ -8,12 +8,11 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from holdfast.api import times
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import protections
 from holdfast.api.features.gateway.ingress.annotations import parse_route_options
-from holdfast.api.phrases import format_count
+from holdfast.api.values import times
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.gateway_api.backend_tls import policy_targets
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
@@ -41,6 +40,7 @@ from holdfast.control.planning.diagnosis.context import (
 from holdfast.control.planning.diagnosis.result import Diagnosis, reason_code
 from holdfast.control.planning.diagnosis.rules import HealthRules, ProblemRank
 from holdfast.control.store.commands import Key
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence

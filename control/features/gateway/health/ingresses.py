@@ -8,12 +8,12 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import claims, protections
 from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION, parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES, class_name
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
-from holdfast.api.recovery_steps import RecoveryStep, shell_line
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.ingress import frontends, translation
 from holdfast.control.features.gateway.health import (

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from difflib import SequenceMatcher, get_close_matches
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.features.gateway.ingress.problems import IngressReason
 from holdfast.api.kinds.indexes import INGRESS_HOST
+from holdfast.api.values import names
 from holdfast.control.features.gateway.controllers.gateway_api import hostnames
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     HOSTNAME_ROUTES,

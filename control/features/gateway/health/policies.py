@@ -11,11 +11,11 @@ from ipaddress import ip_address
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import PolicyConnection, PolicyEvaluator
 from holdfast.api.objects import network_policy
 from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint
+from holdfast.api.values import names
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.features.networkpolicy.connections import proposals

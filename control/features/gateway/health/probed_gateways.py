@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.advice.recovery_steps import repair_step
 from holdfast.api.objects.network_probes import NetworkProbeKind
-from holdfast.api.recovery_steps import repair_step
 from holdfast.control.features.gateway.controllers.inventory import is_gateway_node
 from holdfast.control.features.network import failed_probes
 from holdfast.control.features.network.nodes import is_up

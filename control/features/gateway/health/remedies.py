@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Set as AbstractSet
 
+from holdfast.api.advice.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
 from holdfast.api.objects import host_ports, readiness
 from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
-from holdfast.api.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.control.features.gateway.controllers.inventory import is_gateway_node
 from holdfast.control.planning.diagnosis.context import NAMED_MAX, DiagnosisContext
 

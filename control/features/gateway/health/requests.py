@@ -9,10 +9,10 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote, urlsplit
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway.routing import matching
 from holdfast.api.features.gateway.routing.matching import GatewayRequest, RouteSelection
+from holdfast.api.values import names
 from holdfast.control.features.gateway.health.wording import NOT_FOUND, owner_key
 
 if TYPE_CHECKING:

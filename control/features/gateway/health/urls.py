@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import ip_families
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.features.gateway.ingress.problems import IngressReason
 from holdfast.api.features.gateway.maintenance import effect as maintenance_effect
@@ -39,6 +38,7 @@ from holdfast.control.planning.diagnosis.context import DiagnosisContext, format
 from holdfast.control.planning.diagnosis.result import Diagnosis, HealthProblem
 from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.network import ip_families
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence

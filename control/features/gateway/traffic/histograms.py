@@ -15,7 +15,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from holdfast.api import multimaps, selectors
+from holdfast.api import selectors
 from holdfast.api.features.objectives import slo
 from holdfast.api.objects import owners, readiness, scrape_annotations
 from holdfast.api.rpc.v1.usage_pb2 import Followed, HistogramTotals
@@ -28,6 +28,7 @@ from holdfast.control.sessions.metric_subscriptions import (
     RequestHistogram,
 )
 from holdfast.control.sessions.request_metrics import FinishedRequests, SeriesLabels
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

@@ -11,7 +11,6 @@ import contextlib
 import itertools
 from typing import TYPE_CHECKING
 
-from holdfast.api.concurrency import cancel_and_wait
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import readiness
 from holdfast.api.rpc.v1.traffic_pb2 import (
@@ -28,6 +27,7 @@ from holdfast.control.features.gateway.traffic.series import REPORT_DELAY_S, SER
 from holdfast.control.features.tracing.exporter import SpanExporter, SpanSource
 from holdfast.control.sessions.request_metrics import WINDOW_S, RequestLoad, SeriesLabels
 from holdfast.control.taskgroup import run_together
+from holdfast.system.process.concurrency import cancel_and_wait
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

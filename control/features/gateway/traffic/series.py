@@ -10,10 +10,10 @@ from collections import Counter, deque
 from itertools import accumulate
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import multimaps
 from holdfast.api.rpc.v1.gateways_pb2 import RouteOwner
 from holdfast.api.rpc.v1.traffic_pb2 import RouteUsage, RouteUsageRequest
 from holdfast.control.sessions.request_metrics import WINDOW_S, SeriesLabels
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator

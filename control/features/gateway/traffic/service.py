@@ -11,9 +11,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 import grpc
 
-from holdfast.api import log_patterns
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import Identity
+from holdfast.api.log_files import log_patterns
 from holdfast.api.objects.rules.hpa import ROUTE_RESOURCES
 from holdfast.api.rpc.v1 import traffic_pb2 as wire
 from holdfast.control.access import authorize

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import (
@@ -25,6 +24,7 @@ from holdfast.api.features.networkpolicy.connectivity import (
 from holdfast.api.objects import network_policy
 from holdfast.api.objects.network_policy import EGRESS, INGRESS
 from holdfast.api.rpc.v1 import planning_pb2 as wire
+from holdfast.api.values import names
 from holdfast.control.features.network import broken_paths
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.features.networkpolicy.connections import proposals

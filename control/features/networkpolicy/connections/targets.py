@@ -4,8 +4,8 @@ A workload stands for its pods, or for its template while it has none. A Service
 endpoints at their target ports. Addresses and DNS names are traced to the Services and pods that
 have them, as far as the caller may read those. No name is looked up outside the cluster.
 
-A check from `api.names`, such as `names.ip`, returns the violated rule, or "" for a valid value.
-So `not names.ip(text)` means that the text is an IP address.
+A check from `api.values.names`, such as `names.ip`, returns the violated rule, or "" for a valid
+value. So `not names.ip(text)` means that the text is an IP address.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import kinds, names
+from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd
 from holdfast.api.objects import intorstring, network_policy, readiness, stable_addresses
-from holdfast.api.phrases import format_count
+from holdfast.api.values import names
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.features.networkpolicy import health as network_policies
 from holdfast.control.planning import workloads
@@ -29,6 +29,7 @@ from holdfast.control.planning.diagnosis import services
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.text.phrases import format_count
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import planning_pb2 as wire

@@ -30,7 +30,6 @@ from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MovePhase, MoveStep
 from holdfast.api.objects import conditions, eviction, readiness
 from holdfast.api.objects.storage import claims, size_limits
-from holdfast.api.phrases import size_text
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
@@ -44,6 +43,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.features.volumes.moves import conversions, move_rules
 from holdfast.control.features.volumes.moves.move_rules import MoveGroup, UnmovableError
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from holdfast.api.backoff import backoff_s
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MovePhase, MoveStep
@@ -29,6 +28,7 @@ from holdfast.control.features.volumes.moves.move_rules import UnmovableError
 from holdfast.control.features.volumes.moves.relay import CopyCounters, MoveRelay
 from holdfast.control.features.volumes.readers import ReaderPodController
 from holdfast.control.informer import Informer
+from holdfast.system.process.backoff import backoff_s
 
 if TYPE_CHECKING:
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import MovedVolume, VolumeMove

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.codec.special_types import json_text
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.crd.objects import content_of
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import events
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import Decision
 

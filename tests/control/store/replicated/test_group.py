@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api.concurrency import in_background
 from holdfast.control.store import database
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite, WriteRejection
 from holdfast.control.store.engine import (
@@ -27,6 +26,7 @@ from holdfast.control.store.engine import (
 from holdfast.control.store.replicated import maintenance, members, snapshot_sender
 from holdfast.control.store.replicated.members import MemberRole, RaftMember
 from holdfast.control.store.replicated.writer import LogRetention
+from holdfast.system.process.concurrency import in_background
 from tests.control.store.replicated.group import Group, put
 from tests.support.async_waiting import until
 

@@ -9,13 +9,13 @@ from holdfast.api import codec
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError
-from holdfast.api.features.applications import objects, records
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.features.networkpolicy import connectivity
 from holdfast.api.features.networkpolicy.connectivity import ConnectionEnd, PolicyConnection
 from holdfast.api.objects import network_policy
-from holdfast.cli.features.applications import copy_plans
+from holdfast.applications.commands.app import copy_plans
+from holdfast.applications.model import objects, records
 
 COPY = RestoreScope({"shop": "copy"})
 NAME = "kubernetes.io/metadata.name"

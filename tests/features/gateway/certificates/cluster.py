@@ -10,10 +10,10 @@ from pathlib import Path
 
 from holdfast.api import codec
 from holdfast.api.crd.definitions import CRD_RESOURCE
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.cache.served_kinds import by_resource
 from holdfast.control.controllers.crd import CrdController

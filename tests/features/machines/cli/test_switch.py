@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api.package_files import ReleaseError
 from holdfast.cli.features.machines import releases
 from holdfast.cli.features.machines.switch import GUARD, PROGRAMS, ReleaseSwitcher, SwitchError
+from holdfast.system.packages.package_files import ReleaseError
 
 OLD, NEW = "0.3.0+old", "0.3.0+new"
 CONTROL, NODE, NETPROXY, *_ = PROGRAMS

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
-from holdfast.api.installed_programs import find_haproxy
 from holdfast.gateway.haproxy.plane import stop
 from holdfast.gateway.haproxy.stages.htx import AVOIDING_VARIABLE
+from holdfast.system.packages.installed_programs import find_haproxy
 from tests.integration.gateway.haproxy.harness import agent, backend, echo_server, frontend
 from tests.integration.gateway.haproxy.shared import Site
 from tests.support.ports import free_port

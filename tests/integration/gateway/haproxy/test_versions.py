@@ -17,12 +17,13 @@ import aiohttp
 import psutil
 import pytest
 
-from holdfast.api import atomic_files, installed_programs
-from holdfast.api.outside_programs import HAPROXY
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem, RoutingUpdate
 from holdfast.gateway.haproxy import process
 from holdfast.gateway.haproxy.directory import HaproxyError, send_command
 from holdfast.gateway.haproxy.plane import stop
+from holdfast.system.files import atomic_files
+from holdfast.system.packages import installed_programs
+from holdfast.system.packages.outside_programs import HAPROXY
 from tests.integration.gateway.haproxy import harness
 from tests.integration.gateway.haproxy.harness import agent, connect, frontend
 from tests.released import commits

@@ -9,7 +9,7 @@ import copy
 from collections.abc import Mapping
 from functools import partial
 
-from holdfast.api import kinds, phrases
+from holdfast.api import kinds
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.features.backups.restore import exclusions, rewriting
 from holdfast.api.features.backups.restore.copies import egress, helm, isolation
@@ -24,6 +24,7 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.federation import placements
 from holdfast.api.objects import applysets, labels, network_policy, release_marks, stable_addresses
+from holdfast.system.text import phrases
 
 NAMED_MAX = 5
 """The most fields or objects that one sentence names."""

@@ -18,8 +18,7 @@ from typing import TYPE_CHECKING
 import orjson
 import structlog
 
-from holdfast.api import backoff, identity, imports
-from holdfast.api.concurrency import wait_for_event
+from holdfast.api import identity
 from holdfast.api.core.v1.core_pb2 import ConfigMap
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
@@ -34,11 +33,13 @@ from holdfast.control.features.gateway.certificates.dns01.protocol import (
 from holdfast.control.features.gateway.certificates.orders import CertificateOrder, OrderFailedError
 from holdfast.control.library_process import start_module
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.process import backoff, imports
+from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 
-    from holdfast.api.event_correlator import RecordedEvent
+    from holdfast.api.objects.event_correlator import RecordedEvent
     from holdfast.api.objects.events import EventSource
     from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge
     from holdfast.control.cache import Cache, CacheEntry

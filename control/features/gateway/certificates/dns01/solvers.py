@@ -9,8 +9,8 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names
 from holdfast.api.features.gateway.gateway import SETTINGS_NAMESPACE
+from holdfast.api.values import names
 from holdfast.control.features.gateway.certificates.dns01.protocol import parse_server
 from holdfast.control.features.gateway.controllers.gateway_api.hostnames import covers
 

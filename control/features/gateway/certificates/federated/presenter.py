@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
-from holdfast.api.concurrency import in_background, wait_for_event
 from holdfast.api.errors import ApiError
 from holdfast.api.features.federation.federation import MEMBERS_MAX
 from holdfast.api.rpc.v1.challenges_pb2 import PresentChallengesReply, PresentChallengesRequest
@@ -22,6 +21,7 @@ from holdfast.control.features.gateway.certificates.orders import (
     CertificateOrder,
     OrderFailedError,
 )
+from holdfast.system.process.concurrency import in_background, wait_for_event
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from holdfast.api import imports, names
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, federation_member_name
 from holdfast.api.rpc.v1.challenges_pb2 import PresentChallengesReply, PresentChallengesRequest
 from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge
+from holdfast.api.values import names
 from holdfast.control.features.gateway.certificates import http01
 from holdfast.control.features.gateway.certificates.orders import HOSTS_MAX, OrderFailedError
 from holdfast.control.rpc.interceptors import Authenticate, flow_controlled, leader_only, unary
+from holdfast.system.process import imports
 
 if TYPE_CHECKING:
     from collections.abc import Callable

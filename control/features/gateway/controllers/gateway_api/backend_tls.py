@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import multimaps, names
 from holdfast.api.features.gateway.gateway import BACKEND_TLS_POLICIES
 from holdfast.api.rpc.v1.gateways_pb2 import BackendTls
+from holdfast.api.values import names
 from holdfast.control.features.gateway.controllers.gateway_api.ca_bundles import resolve_bundle
 from holdfast.control.features.gateway.controllers.gateway_api.grants import GrantIndex
 from holdfast.control.features.gateway.controllers.gateway_api.matches import printable
@@ -24,6 +24,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     seniority,
     spec_of,
 )
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.api.sized_caches import sized_cache
 from holdfast.control.features.gateway.controllers.gateway_api.objects import SpecError, Tree
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

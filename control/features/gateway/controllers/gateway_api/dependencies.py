@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api import multimaps
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -12,7 +12,6 @@ import hashlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from holdfast.api import names
 from holdfast.api.features.gateway.gateway import GROUP
 from holdfast.api.meta.v1.meta_pb2 import OwnerReference
 from holdfast.api.rpc.v1.gateways_pb2 import (
@@ -22,6 +21,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import (
     RoutingItem,
     TlsHost,
 )
+from holdfast.api.values import names
 from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest
 from holdfast.control.features.gateway.controllers.gateway_api.merging import (
     CONFLICTS,

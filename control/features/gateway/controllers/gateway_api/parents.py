@@ -14,7 +14,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from holdfast.api import codec, multimaps
+from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway.gateway import (
     CONTROLLER_NAME,
@@ -36,6 +36,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     seniority,
     spec_of,
 )
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry

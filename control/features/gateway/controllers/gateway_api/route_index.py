@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api import multimaps
 from holdfast.api.features.gateway.gateway import UDP_ROUTES
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     Tree,
@@ -16,6 +15,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     parent_keys,
     spec_of,
 )
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate

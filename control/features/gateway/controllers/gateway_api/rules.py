@@ -14,7 +14,6 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import names, times
 from holdfast.api.features.gateway.gateway import (
     GRPC_ROUTES,
     HTTP_ROUTES,
@@ -35,6 +34,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import (
     ValueMatch,
     WeightedBackend,
 )
+from holdfast.api.values import names, times
 from holdfast.control.features.gateway.controllers.gateway_api.matches import (
     grpc_match,
     http_match,

@@ -11,7 +11,6 @@ from collections import Counter
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from holdfast.api import multimaps
 from holdfast.api.features.gateway.gateway import (
     BACKEND_TLS_POLICIES,
     GATEWAY_CLASSES,
@@ -45,6 +44,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.parents import (
     RouteParent,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.route_index import RouteIndex
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -27,7 +27,6 @@ from holdfast.api.features.networkpolicy.connectivity import (
     PolicyConnection,
     PolicyEvaluator,
 )
-from holdfast.api.ip_families import parse_address
 from holdfast.api.networking.v1.networking_pb2 import IngressBackend
 from holdfast.api.objects import network_policy, owners
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, RouteRule
@@ -40,6 +39,7 @@ from holdfast.control.features.gateway.controllers.ingress.inputs import (
     ObjectKey,
     resolve_backend,
 )
+from holdfast.system.network.ip_families import parse_address
 
 if TYPE_CHECKING:
     from holdfast.api.discovery.v1.discovery_pb2 import Endpoint

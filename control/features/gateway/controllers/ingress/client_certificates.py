@@ -19,9 +19,9 @@ from holdfast.api.features.gateway.ingress.claims import ClaimType, IngressClaim
 from holdfast.api.features.gateway.routing.keys import validation_id
 from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1.gateways_pb2 import ClientAuthentication, ClientValidation
-from holdfast.api.sized_caches import sized_cache
 from holdfast.control.features.gateway.controllers.certificates import CACHED_MAX, TEXT_BYTES_MAX
 from holdfast.control.features.gateway.controllers.ingress.authentication import IngressAuthError
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.features.gateway.ingress.annotations import IngressOptions

@@ -14,7 +14,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api import identity
-from holdfast.api.event_correlator import RecordedEvent
 from holdfast.api.features.gateway.ingress import claims
 from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import (
@@ -27,6 +26,7 @@ from holdfast.api.features.gateway.ingress.problems import IngressProblem, Ingre
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.networking.v1.networking_pb2 import Ingress, IngressLoadBalancerStatus
 from holdfast.api.objects import events, template_namespaces
+from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.control.controllers.reconcile import (
     ClusterView,
     Decision,

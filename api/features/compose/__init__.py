@@ -1,5 +1,0 @@
-"""Read Compose files and a site's flags, and describe them as an application. All of it is pure.
-
-`loader` reads a project into a tree. `description` turns that tree, or the flags of a site, into a
-`Description`, and no tree leaves this package but the `manifests` of `compose convert`.
-"""

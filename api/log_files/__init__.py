@@ -1,0 +1,1 @@
+"""The format of archived logs, their search and their retention, on nodes and gateways."""

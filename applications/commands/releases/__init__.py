@@ -1,0 +1,1 @@
+"""Describe a project or a site, request its release, and show the progress and the result."""

@@ -1,0 +1,159 @@
+"""The state that all parts of a compilation share.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, TypeVar
+
+from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.meta.v1.meta_pb2 import LabelSelector
+from holdfast.applications.model import descriptions, names
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
+    from holdfast.api.messages import ApiObject
+    from holdfast.applications.compiler.facts import CompileFacts
+    from holdfast.applications.model.descriptions import Description
+
+OUTPUT_BYTES_MAX = 32 << 20
+"""The limit on all objects together. A small description can use a large value many times."""
+_Object = TypeVar("_Object", bound="ApiObject")
+
+
+class OutputLimitError(Exception):
+    """Ends a compilation whose objects exceed `OUTPUT_BYTES_MAX`."""
+
+
+class Compilation:
+    """A compilation in progress. Its description is defaulted and valid."""
+
+    def __init__(self, description: Description, facts: CompileFacts) -> None:
+        self.description = description
+        self.facts = facts
+        self.spec: ApplicationSpec = description.spec
+        self.is_site = self.spec.layout == descriptions.SITE
+        self.services = {service.name: service for service in self.spec.services}
+        self.volumes = {volume.name: volume for volume in self.spec.volumes}
+        self.sole_writers = set(descriptions.sole_writers(self.spec).values())
+        """The services whose pod is the only lasting writer of a volume."""
+        headless = (service for service in self.spec.services if service.headless)
+        self.headless_aliases = {alias.lower() for each in headless for alias in each.aliases}
+        self.objects: dict[names.ObjectName, ApiObject] = {}
+        self.owners: dict[names.ObjectName, str] = {}
+        """The service of each object that is not shared."""
+        self.warnings: dict[str, None] = {}
+        self.errors: dict[str, None] = {}
+        self.process_digests: dict[str, bytes] = {}
+        """The digest of each service with which another one restarts, once it is known."""
+        self._origins: dict[names.ObjectName, str] = {}
+        self._output_bytes = 0
+
+    def count_output(self, size_bytes: int) -> None:
+        """Count the size of a value that goes into an object. Raises OutputLimitError."""
+        self._output_bytes += size_bytes
+        if self._output_bytes > OUTPUT_BYTES_MAX:
+            raise OutputLimitError
+
+    def warn(self, key: str, reason: str) -> None:
+        """Record that a key, such as "services.db.init", is not honored as written."""
+        self.warnings[f"{key}: {reason}" if key else reason] = None
+
+    def refuse(self, key: str, reason: str) -> None:
+        """Record that a key must change, and how. The compilation goes on, to find the others."""
+        self.errors[f"{key}: {reason}"] = None
+
+    def name_of(self, service: str) -> str:
+        """Return the name of a service's container and workload."""
+        return descriptions.container_name(self.spec, service)
+
+    def add(
+        self,
+        origin: str,
+        name: str,
+        message: _Object,
+        service: str = "",
+        *,
+        is_shared: bool = False,
+    ) -> _Object:
+        """Name, label and add an object, and return it or the one that `origin` added before.
+
+        `origin` is the key that needs the object. It is refused if another key has taken the name.
+        The object has the label of `service`, and belongs to it unless `is_shared`.
+        """
+        key = message.DESCRIPTOR.name, name
+        if (other := self._origins.setdefault(key, origin)) != origin:
+            reason = f'it and {other} both become the {key[0]} "{name}"; rename one of them'
+            self.refuse(origin, reason)
+        if isinstance(earlier := self.objects.get(key), type(message)):
+            return earlier
+        metadata = message.metadata
+        metadata.name, metadata.namespace = name, self.facts.namespace
+        metadata.labels.update(descriptions.labels_of(self.spec))
+        if service and not self.is_site:
+            metadata.labels[names.SERVICE_LABEL] = names.label_value(service)
+        if service and not is_shared:
+            self.owners[key] = service
+        self.objects[key] = message
+        return message
+
+
+@dataclass(slots=True)
+class PodDraft:
+    """The pod of one service, while its parts are filled in."""
+
+    compilation: Compilation
+    service: ApplicationService
+    container: core.Container = field(default_factory=core.Container)
+    spec: core.PodSpec = field(default_factory=core.PodSpec)
+    """Everything but `container`."""
+    labels: dict[str, str] = field(default_factory=dict)
+    annotations: dict[str, str] = field(default_factory=dict)
+    variables: Mapping[str, bytes] = field(default_factory=dict)
+    secrets: list[core.Secret] = field(default_factory=list)
+    """Those that its environment comes from."""
+    hooks: list[core.Container] = field(default_factory=list)
+    """The name, the command and the own variables of each `preStart` hook."""
+    needs_tools: bool = False
+    """Whether the container runs busybox from the pod's volume "tools"."""
+    is_exclusive: bool = False
+    """Whether it has a volume or a port, which an old and a new pod may not be able to share."""
+    holds_host_port: bool = False
+    """Whether they cannot even if the user wishes, because they would need the same port."""
+
+    @property
+    def name(self) -> str:
+        """The service's name in the description."""
+        return self.service.name
+
+    @property
+    def key(self) -> str:
+        """The key of the service, for messages."""
+        return f"services.{self.name}"
+
+    @property
+    def selector(self) -> dict[str, str]:
+        """The labels of the pods that run the service."""
+        return descriptions.pod_labels(self.compilation.spec, descriptions.pod_of(self.service))
+
+    def warn(self, key: str, reason: str) -> None:
+        """Record that a key of this service is not honored as written."""
+        self.compilation.warn(f"{self.key}.{key}", reason)
+
+    def refuse(self, key: str, reason: str) -> None:
+        """Record that a key of this service must change, and how."""
+        self.compilation.refuse(f"{self.key}.{key}", reason)
+
+
+def escape(text: str) -> str:
+    """Return a text in which the node expands no `$(NAME)` and collapses no `$$`."""
+    return re.sub(r"\$(?=[$(])", "$$", text)
+
+
+def selecting(labels: Mapping[str, str]) -> LabelSelector:
+    """Return the selector of the pods that have these labels."""
+    return LabelSelector(matchLabels=labels)

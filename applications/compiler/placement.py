@@ -1,0 +1,119 @@
+"""Keep the services of an application with their data, as they would be on one machine.
+
+Services that share a claim or a path of the node, directly or through others, form a group. The
+scheduler keeps a group's claims together. It knows nothing about paths, so `up` ties a group that
+mounts one, or uses a device, to a node. A claim that all nodes can mount at once joins no services.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, NamedTuple
+
+from holdfast.api.objects import node_files
+from holdfast.api.objects.storage import replicated
+from holdfast.applications.model import descriptions
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import (
+        ApplicationService,
+        ApplicationSpec,
+        ApplicationVolume,
+    )
+    from holdfast.applications.compiler.facts import CompileFacts
+
+_SYSTEM_PATH = re.compile(
+    r"/(etc/(localtime|timezone|ssl/certs)|usr/share/zoneinfo|(usr/)?lib/modules"
+    r"|dev/(fuse|full|net/tun|null|u?random|zero))(/.*)?"
+)
+"""Paths that every node has, and for which any node's own will do."""
+
+
+class ServiceGroup(NamedTuple):
+    """Services that belong on one node."""
+
+    services: frozenset[str]
+    claims: frozenset[str]
+    paths: frozenset[PurePosixPath]
+    binders: frozenset[str]
+    """The services that mount one of the `paths`."""
+
+    def overlaps(self, other: ServiceGroup) -> bool:
+        """Return whether two groups have files in common."""
+        return bool(self.claims & other.claims) or any(
+            ours.is_relative_to(theirs) or theirs.is_relative_to(ours)
+            for ours in self.paths
+            for theirs in other.paths
+        )
+
+
+def shared_class(volume: ApplicationVolume, facts: CompileFacts) -> str:
+    """Return the class of a volume's claim if that is ReadWriteMany, or else "".
+
+    A volume must ask for that. SQLite in WAL mode and Unix sockets work only among the processes of
+    one machine, and nothing shows whether a volume will hold them.
+    """
+    if existing := facts.claims.get(volume.name):  # An existing claim cannot change.
+        return existing.shared_class
+    return replicated.CLASS if volume.shared and facts.has_pool else ""
+
+
+def find_groups(spec: ApplicationSpec, facts: CompileFacts) -> list[ServiceGroup]:
+    """Return the groups of all services."""
+    volumes = {volume.name: volume for volume in spec.volumes}
+    groups: list[ServiceGroup] = []
+    for service in sorted(spec.services, key=lambda each: each.name):
+        mounted = [volumes[mount.volume] for mount in service.mounts if mount.volume]
+        group = _own_group(service, mounted, facts)
+        for other in [*filter(group.overlaps, groups)]:
+            groups.remove(other)
+            group = ServiceGroup(
+                group.services | other.services,
+                group.claims | other.claims,
+                group.paths | other.paths,
+                group.binders | other.binders,
+            )
+        groups.append(group)
+    return groups
+
+
+def _own_group(
+    service: ApplicationService, volumes: Sequence[ApplicationVolume], facts: CompileFacts
+) -> ServiceGroup:
+    paths = [volume.hostPath.path for volume in volumes if volume.HasField("hostPath")]
+    paths += (device.source for device in service.devices)
+    paths = [
+        path for path in paths if not (node_files.is_public(path) or _SYSTEM_PATH.fullmatch(path))
+    ]
+    claims = filter(descriptions.is_claim, volumes)
+    return ServiceGroup(
+        frozenset([service.name]),
+        frozenset(each.name for each in claims if shared_class(each, facts) != replicated.CLASS),
+        frozenset(map(PurePosixPath, paths)),
+        frozenset([service.name] if paths else ()),
+    )
+
+
+def assign_nodes(
+    group: ServiceGroup,
+    recorded: Mapping[str, Sequence[str]],
+    running: Mapping[str, Sequence[str]],
+) -> dict[str, Sequence[str]]:
+    """Return the nodes of a group's services, or {} if nothing says where its files are.
+
+    A service stays where it is `recorded` or `running`, because it may have written there. One that
+    runs without a path is left alone: its claim holds it, and a change would replace its pod.
+    """
+    known = {**running, **recorded}
+    located = sorted(group.binders & known.keys()) or sorted(group.services & known.keys())
+    if not located:
+        return {}
+    return {
+        name: known.get(name, known[located[0]])
+        for name in group.services
+        if name in group.binders or name in recorded or name not in running
+    }

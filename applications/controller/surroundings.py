@@ -1,0 +1,71 @@
+"""Reads from the cache what the planner needs, so that a thread can go on without the cache.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from holdfast.api.features.gateway import gateway
+from holdfast.api.features.gateway.ingress import classes
+from holdfast.api.objects.storage import claims, replicated
+from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
+from holdfast.applications.model import kinds, names, observation, records
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationSpec
+    from holdfast.applications.model.observation import ObservedApplication
+    from holdfast.control.cache import CacheEntry
+    from holdfast.control.controllers.reconcile import ClusterView
+
+
+def entries_of(view: ClusterView, namespace: str) -> dict[names.ObjectName, CacheEntry]:
+    """Return all objects of a namespace that are of the kinds which a release writes."""
+    return {
+        (kind, entry.key.name): entry
+        for kind in names.API_VERSIONS
+        for entry in view.list(records.resource_of(kind), namespace)
+    }
+
+
+def observer(
+    view: ClusterView, release: ApplicationRelease
+) -> Callable[[ApplicationSpec], ObservedApplication]:
+    """Return a function that observes the application of a spec as the view shows it now."""
+    namespace = release.metadata.namespace
+    entries = entries_of(view, namespace)
+    pool = view.get(claims.CLASSES, "", replicated.CLASS)
+    has_pool = pool is not None and pool.message.provisioner == replicated.DRIVER
+    offered = [entry.message for entry in view.list(classes.INGRESS_CLASSES)]
+    is_offered = any(each.metadata.name == gateway.CLASS_NAME for each in offered)
+    needs_class = is_offered and not any(map(classes.is_default, offered))
+    application = view.get(kinds.APPLICATIONS, namespace, release.spec.application)
+    original = application.message.status.copiedFrom if application else ""
+    policy = policy_of(view, namespace)
+
+    def observe(spec: ApplicationSpec) -> ObservedApplication:
+        found = {key: entry.message for key, entry in entries.items()}
+        return replace(
+            observation.observe(spec, namespace, found),
+            has_pool=has_pool,
+            ingress_class=gateway.CLASS_NAME if needs_class else "",
+            original=original,
+            policy=policy,
+        )
+
+    return observe
+
+
+def policy_of(view: ClusterView, namespace: str) -> NamespacePolicy:
+    """Return what the pods of a namespace may do."""
+    entry = view.get("namespaces", "", namespace)
+    return NamespacePolicy.of(entry.message) if entry else NamespacePolicy()
+
+
+def secrets_of(view: ClusterView, namespace: str, wanted: Iterable[str]) -> records.SecretsByName:
+    """Return those of the named Secrets that exist."""
+    entries = (view.get("secrets", namespace, name) for name in wanted)
+    return {entry.key.name: entry.message for entry in entries if entry is not None}

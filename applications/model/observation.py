@@ -1,0 +1,96 @@
+"""What the planner knows about the cluster.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+from holdfast.api.objects import ownership_labels
+from holdfast.api.objects.application_labels import PROJECTS, SITES, application_in
+from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
+from holdfast.applications.model import descriptions, names, objects, records
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+    from holdfast.api.messages import ApiObject
+    from holdfast.applications.model.changes import LiveTrees
+    from holdfast.applications.model.names import ObjectName
+
+
+@dataclass(frozen=True)
+class ObservedApplication:
+    """An application's surroundings at one moment. `observe` sorts objects into one."""
+
+    namespace: str
+    own: Mapping[ObjectName, ApiObject] = field(default_factory=dict)
+    """The application's live objects."""
+    others: Mapping[ObjectName, ApiObject] = field(default_factory=dict)
+    """Other objects of the namespace, whose names are taken. A client may leave some out."""
+    has_pool: bool = False
+    """Whether the cluster has the storage class of replicated volumes."""
+    ingress_class: str = ""
+    """The class of a new site's Ingresses, or "" for the cluster's default class."""
+    original: str = ""
+    """The namespace from which the Application says that it was copied."""
+    policy: NamespacePolicy = field(default_factory=NamespacePolicy)
+    """What the namespace allows. A client that may not read it assumes everything."""
+
+    @cached_property
+    def live(self) -> LiveTrees:
+        """The application's objects in the form that the merge uses."""
+        return objects.trees_of(self.own)
+
+    @cached_property
+    def copied_from(self) -> str:
+        """The namespace of the original if the application is a copy, or else ""."""
+        marks = (each.metadata.annotations.get(names.COPIED_FROM) for each in self.own.values())
+        return self.original or next(filter(None, marks), "")
+
+    def status_of(self, workload: ObjectName) -> Any:
+        """Return the status of one of the application's workloads, whose type is its kind's."""
+        return self.own[workload].status  # type: ignore[attr-defined]
+
+    def stored_variables(self, spec: ApplicationSpec, service: str) -> dict[str, bytes]:
+        """Return what the Secret with a service's variables has, including the edits."""
+        return objects.data_of(self.live.get(variables_key(spec, service)))
+
+
+def observe(
+    spec: ApplicationSpec, namespace: str, found: Mapping[ObjectName, ApiObject]
+) -> ObservedApplication:
+    """Return an observation of some objects of the kinds in `names.API_VERSIONS`."""
+    own = {key: message for key, message in found.items() if is_own(spec, key, message)}
+    others = {key: message for key, message in found.items() if key not in own}
+    return ObservedApplication(namespace, own, others)
+
+
+def owner_of(spec: ApplicationSpec) -> tuple[str, str]:
+    """Return what `application_in` says about the labels of an application's objects."""
+    is_site = spec.layout == descriptions.SITE
+    return (SITES, spec.name) if is_site else (PROJECTS, names.label_value(spec.name))
+
+
+def is_own(spec: ApplicationSpec, key: ObjectName, message: ApiObject) -> bool:
+    """Return whether an object is an application's, and has not only inherited its labels.
+
+    A site's variables may be in a Secret that was made by hand.
+    """
+    metadata = message.metadata
+    if metadata.ownerReferences or ownership_labels.are_copied(
+        records.resource_of(key[0]), metadata
+    ):
+        return False
+    if (owner := application_in(metadata.labels)) is None:
+        return spec.layout == descriptions.SITE and key == variables_key(spec, spec.name)
+    return owner == owner_of(spec)
+
+
+def variables_key(spec: ApplicationSpec, service: str) -> ObjectName:
+    """Return the Secret with a service's variables. All services of a site share one."""
+    is_site = spec.layout == descriptions.SITE
+    return "Secret", names.variables_secret(spec.name if is_site else names.object_name(service))

@@ -1,0 +1,350 @@
+"""The stored variables of an application, and how they reach its services.
+
+One Secret has them, so they can be set before the first release. Each description has those that
+it was made with, and the rest of the Secret is staged. A release writes only the names that it
+changes itself, so a rollback leaves what is staged.
+
+A stored variable fills `${NAME}` in all services, and the variable of the env file that has stored
+it. It becomes an override of the services that have its name from any other env file. If nothing
+refers to it, the services with the application's own code get it. Functions raise ApiError, which
+never quotes a value.
+
+Pure module: no I/O, clock or randomness.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from holdfast.api.applications.v1.applications_pb2 import VariableOverride
+from holdfast.api.core.v1.core_pb2 import Secret
+from holdfast.api.errors import ApiError, Reason
+from holdfast.api.messages import remove_where
+from holdfast.applications.model import descriptions, names, objects, overrides, templates
+from holdfast.applications.model.descriptions import SITE, Description
+from holdfast.applications.model.records import ObjectChange
+from holdfast.applications.model.templates import to_bytes, to_text
+from holdfast.applications.model.value_updates import still_stored
+from holdfast.applications.model.variable_uses import VariableUses, used_names
+
+if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import (
+        ApplicationReleaseSpec,
+        ApplicationService,
+        ApplicationSpec,
+        ServiceValues,
+    )
+    from holdfast.applications.model.merge import Tree
+    from holdfast.applications.model.observation import ObservedApplication
+
+Stored = Mapping[str, bytes]
+
+_PASSWORD_IN_URL = re.compile(rb"://[^/@\s]*:[^/@\s]+@")
+_DISTINCT_BYTES_MIN = 12
+"""The length from which a value is unlikely to be in another one by chance."""
+
+
+def key_of(spec: ApplicationSpec) -> names.ObjectName:
+    """Return the Secret with an application's stored variables."""
+    return "Secret", names.stored_secret(spec.name, is_site=spec.layout == SITE)
+
+
+def secret_of(spec: ApplicationSpec, stored: Stored) -> Secret:
+    """Return that Secret, without a namespace."""
+    secret = Secret(type="Opaque", data=stored)
+    secret.metadata.name = key_of(spec)[1]
+    secret.metadata.labels.update(descriptions.labels_of(spec))
+    return secret
+
+
+def present(spec: ApplicationSpec, observed: ObservedApplication, released: Stored) -> Stored:
+    """Return the stored variables with the staged ones. A deleted Secret removes none of them."""
+    tree = observed.live.get(key_of(spec))
+    return released if tree is None else objects.data_of(tree)
+
+
+def named_in(request: ApplicationReleaseSpec) -> set[str]:
+    """Return the stored variables that a request sets or removes."""
+    named = {each.name for each in request.overrides.variables if not each.service}
+    return named.union(request.storedVariables)
+
+
+def by_service(request: ApplicationReleaseSpec, description: Description) -> list[VariableOverride]:
+    """Return the variables that a request changes, a stored one for each service that has it."""
+    found = [each for each in request.overrides.variables if each.service]
+    if named := named_in(request).difference(request.storedVariables):
+        found += (each for each in description.overrides.variables if each.name in named)
+        uses = VariableUses(description)
+        found += (
+            VariableOverride(service=service, name=name)
+            for service in uses.values
+            for name in sorted(named)
+            if uses.fills_itself(service, name)
+        )
+    return found
+
+
+def differing(first: Stored, second: Stored) -> list[str]:
+    """Return the names that have another value, or none, in one of the two."""
+    return sorted(name for name in {*first, *second} if first.get(name) != second.get(name))
+
+
+def is_secret(name: str, value: bytes) -> bool:
+    """Return whether a variable seems to be a password, whose earlier value may no longer work."""
+    return templates.is_private(name) or bool(_PASSWORD_IN_URL.search(value))
+
+
+def change_of(
+    description: Description, released: Stored, named: Collection[str], live: Tree | None
+) -> ObjectChange | None:
+    """Return the write of the Secret, if a release needs one. `released` is the previous one's."""
+    spec, wanted = description.spec, description.values.stored
+    before = dict(released) if live is None else objects.data_of(live)
+    own = [n for n in differing(before, wanted) if n in named or before.get(n) == released.get(n)]
+    if not own and (live is not None or not wanted):
+        return None
+    # A rollback does not delete the Secret, because something may have been staged in it by then.
+    fallback = live or objects.tree_of(secret_of(spec, before))
+    after = objects.with_data(fallback, {name: wanted.get(name) for name in own})
+    return ObjectChange(*key_of(spec), live, after, fallback)
+
+
+def applied(
+    description: Description,
+    stored: Stored,
+    named: Collection[str] = (),
+    settled: Collection[str] = (),
+) -> Description:
+    """Return a description with other stored variables. `named` are those of a command.
+
+    What used a variable that is no longer stored returns to the description's own value. The
+    `settled` names are those whose values the description itself has chosen.
+    """
+    result, earlier = overrides.editable(description), dict(description.values.stored)
+    new = {name for name in stored if name in named or earlier.get(name) != stored[name]}
+    new.difference_update(settled)
+    values = result.values
+    values.ClearField("stored")
+    values.stored.update(stored)
+    for name in stored:
+        values.references.pop(name, None)
+    for name in new:
+        values.shell.pop(name, None)
+    for record in (*values.envFiles, *values.interpolationFiles):
+        record.CopyFrom(still_stored(record, stored))
+    remove_where(values.interpolationFiles, lambda each: not (each.storedAs or each.lines))
+    for described in result.spec.services:
+        _fill(result, described, stored)
+    for override in description.overrides.variables:
+        service, name = override.service, override.name
+        value = descriptions.values_of(description, service).overrides.get(name)
+        if name in earlier and value == earlier[name] != stored.get(name):
+            overrides.clear_variable(result, service, name)
+            if name in stored:
+                overrides.set_variable(result, service, name, stored[name])
+    uses = VariableUses(result)
+    for name in sorted(stored.keys() - values.shell.keys()):
+        for service in uses.recipients(name, is_new=name in new, is_named=name in named):
+            if uses.fills_itself(service, name):
+                overrides.clear_variable(result, service, name)
+            else:
+                overrides.set_variable(result, service, name, stored[name])
+    return result
+
+
+def without_ended_shell(target: Description, current: Description) -> Description:
+    """Return an undo's target without the shell's values that the running release does not have.
+
+    Such a value was meant for one release, so it returns only if the target cannot do without it.
+    """
+    for name in sorted(target.values.shell.keys() - current.values.shell.keys()):
+        result = overrides.editable(target)
+        del result.values.shell[name]
+        for own in result.values.services:
+            own.references.pop(name, None)
+        if name in current.values.stored:
+            target = result
+        elif all(_has_default(result, each.name, name) for each in result.spec.services):
+            for own in result.values.services:
+                _expand(own)
+            target = result
+    return target
+
+
+def removed(description: Description, name: str, observed: ObservedApplication) -> Description:
+    """Return a description without a value, whether that is stored or is the last release's.
+
+    A reference with a default gets that. A variable of the application's own code goes.
+    """
+    uses, result, spec = (
+        VariableUses(description),
+        overrides.editable(description),
+        description.spec,
+    )
+    code = [each for each in spec.services if each.name in uses.code]
+    has_it = any(
+        name in uses.variables[each.name] or name in overrides.live_variables(spec, each, observed)
+        for each in code
+    )
+    holders = {each.name for each in code if has_it}
+    values = result.values
+    sources = [values.stored, values.references, values.shell]
+    sources += (own.references for own in values.services)
+    was_stored, is_known = name in values.stored, any(name in each for each in sources)
+    for source in (*sources, *(own.referenceTemplates for own in values.services)):
+        source.pop(name, None)
+    for record in values.interpolationFiles:
+        record.lines[:] = [line for line in record.lines if line.split(b"=")[0] != to_bytes(name)]
+    if not (is_known or holders):
+        overrides.code_services(description.spec)
+        raise ApiError(Reason.NOT_FOUND, f"the variable {name} is not set")
+    if was_stored:
+        value = description.values.stored[name]
+        holders |= {each for each, own in uses.values.items() if own.overrides.get(name) == value}
+    followers = {each for each, own in uses.values.items() if own.storedAs.get(name) == name}
+    for service in holders | followers:
+        overrides.clear_variable(result, service, name)
+        has_default = uses.fills_itself(service, name) and _has_default(result, service, name)
+        if service in followers or not has_default:
+            overrides.set_variable(result, service, name, None)
+    needing = [
+        f"services.{service.name}.{key}"
+        for service in result.spec.services
+        if (key := descriptions.missing_references(result, service.name).get(name))
+    ]
+    if needing and holders and not was_stored:  # The others keep what the last deploy gave them.
+        result = overrides.editable(description)
+        for service in holders:
+            overrides.set_variable(result, service, name, None)
+    elif needing:
+        hint = "Only a deploy can take it from somewhere else, after `unset --stage`"
+        hint = hint if was_stored else f"To empty it, set {name}="
+        raise ApiError(Reason.BAD_REQUEST, f"{needing[0]} needs {name}. {hint}")
+    for own in result.values.services:
+        _expand(own)
+    return result
+
+
+def _has_default(description: Description, service: str, name: str) -> bool:
+    return name not in descriptions.missing_references(description, service)
+
+
+def check_used(description: Description, named: Collection[str]) -> None:
+    """Ask for a service if it is unclear which ones are to get a variable that none refers to."""
+    uses = VariableUses(description)
+    if not all(map(uses.is_used, named)):
+        overrides.code_services(description.spec)
+
+
+def overruled(description: Description, services: Collection[str]) -> set[str]:
+    """Return the variables of some services for which the description has another value."""
+    described, found = overrides.described_variables(description), set()
+    for override in description.overrides.variables:
+        service, name = override.service, override.name
+        value = descriptions.values_of(description, service).overrides.get(name)
+        if service in services and described[service].get(name, value) != value:
+            found.add(name)
+    return found
+
+
+def database_passwords(description: Description) -> set[str]:
+    """Return the secret names that a ready-made service with data uses."""
+    return {
+        name
+        for service in description.spec.services
+        if overrides.is_database(description.spec, service)
+        for name in (
+            *descriptions.names_used_by(description, service.name),
+            *descriptions.variables_of(description, service.name),
+        )
+        if templates.is_private(name)
+    }
+
+
+def given_to_code(description: Description, released: Stored) -> Description:
+    """Return a new description whose code has the changed variables that nothing refers to.
+
+    Call this once the images' volumes are known, because only they may show which is the database.
+    """
+    named = {*_changed(released, description)} - used_names(description)
+    return applied(description, description.values.stored, named) if named else description
+
+
+def unused_warnings(description: Description, released: Stored) -> list[str]:
+    """Name the changed variables that no service has."""
+    if not (changed := _changed(released, description)):
+        return []
+    uses = VariableUses(description)
+    return [
+        f"no service uses the stored variable {name}: refer to it as ${{{name}}}"
+        for name in changed
+        if not uses.is_used(name)
+    ]
+
+
+def _changed(released: Stored, description: Description) -> list[str]:
+    stored = description.values.stored
+    return [name for name in differing(released, stored) if name in stored]
+
+
+def warnings_about(
+    previous: Description, description: Description, *, is_deploy: bool
+) -> Iterator[str]:
+    """Name the places that a changed stored variable has not reached."""
+    earlier, values = previous.values, description.values
+    if not (changed := _changed(earlier.stored, description)):
+        return
+    uses = VariableUses(description)
+    for name in changed:
+        if name in values.fixed and not is_deploy:
+            yield (
+                f"the Compose file uses {name} outside of variables and commands, where it takes"
+                " effect with the next deploy"
+            )
+        old = earlier.stored.get(name, earlier.references.get(name, b""))
+        if len(old) >= _DISTINCT_BYTES_MIN and is_secret(name, old) and old != values.stored[name]:
+            for service, variables in uses.variables.items():
+                for key in sorted(key for key in variables if old in variables[key]):
+                    yield f"{key} of {service} still has the earlier value of {name}"
+
+
+def _fill(description: Description, described: ApplicationService, stored: Stored) -> None:
+    """Give a service's references and stored env files their values, in a copy of a description."""
+    service = described.name
+    if followed := dict((own := descriptions.values_of(description, service)).storedAs):
+        gone = {name for name, key in followed.items() if key not in stored}
+        remove_where(described.variables, lambda variable: variable.name in gone)
+        for name, key in followed.items():
+            if name in gone:
+                del own.storedAs[name]
+                own.variables.pop(name, None)
+            else:
+                own.variables[name] = stored[key].replace(b"$", b"$$")
+    used = descriptions.names_used_by(description, service) - description.values.shell.keys()
+    if used := used & stored.keys():
+        own = overrides.own_values(description, service)
+        for name in used:
+            own.references[name] = stored[name]
+            own.referenceTemplates.pop(name, None)
+        _expand(own)
+
+
+def _expand(own: ServiceValues) -> None:
+    """Bring the references and files that are made of other references up to date."""
+
+    def expanded(made: Mapping[str, bytes]) -> dict[str, bytes]:
+        values = {name: to_text(value) for name, value in own.references.items()}
+        interpolator = templates.Interpolator(values, is_secret=True)
+        try:
+            return {key: to_bytes(interpolator.text(to_text(made[key]))) for key in made}
+        except ValueError as error:
+            raise ApiError(Reason.BAD_REQUEST, f"services.{own.name}: {error}") from None
+
+    for _ in range(templates.NESTING_MAX):
+        references = expanded(own.referenceTemplates)
+        if all(own.references.get(name) == value for name, value in references.items()):
+            break
+        own.references.update(references)
+    own.files.update(expanded(own.fileTemplates))

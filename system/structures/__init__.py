@@ -1,0 +1,1 @@
+"""Data structures that stay small in a process that runs for months."""
