@@ -22,6 +22,7 @@ from typing import Any
 import click
 import uvloop
 
+import holdfast.system.process.logs as logs  # before whatever imports structlog
 from holdfast.api.errors import ApiError
 from holdfast.api.local import api_workers
 from holdfast.api.objects import unreachable
@@ -42,7 +43,7 @@ from holdfast.control.store.engine import StoreError
 from holdfast.control.store.etcd.target import EtcdUrlError, parse
 from holdfast.control.workers import sizing
 from holdfast.system.network import ip_families
-from holdfast.system.process import heap, logs
+from holdfast.system.process import heap
 
 TOLERATION_S_MAX = 365 * 24 * 3600
 DNS_OFFSET = 10

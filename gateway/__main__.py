@@ -15,10 +15,10 @@ from typing import Any
 
 import click
 
+import holdfast.system.process.logs as logs  # before whatever imports structlog
 from holdfast.api.errors import ApiError
 from holdfast.gateway.main import GatewayConfig, cleanup, run
 from holdfast.system.packages.outside_programs import HAPROXY
-from holdfast.system.process import logs
 from holdfast.system.process.concurrency import in_background, run_until_signal
 from holdfast.system.process.flags import PATH, SETTINGS, ProgramCommand
 from holdfast.system.process.gc_scheduler import GcScheduler

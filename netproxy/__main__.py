@@ -14,10 +14,11 @@ from typing import Any
 import click
 import uvloop
 
+import holdfast.system.process.logs as logs  # before whatever imports structlog
 from holdfast.api.errors import ApiError
 from holdfast.netproxy.config import PodRouting, ProxyMode
 from holdfast.netproxy.main import NetproxyConfig, cleanup, missing, run
-from holdfast.system.process import heap, logs
+from holdfast.system.process import heap
 from holdfast.system.process.concurrency import run_until_signal
 from holdfast.system.process.flags import PATH, SETTINGS, ProgramCommand
 

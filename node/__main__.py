@@ -16,6 +16,7 @@ from typing import Any
 import click
 import uvloop
 
+import holdfast.system.process.logs as logs  # before whatever imports structlog
 from holdfast.api.errors import ApiError
 from holdfast.api.log_files.log_retention import ArchiveBudget
 from holdfast.api.values import quantity
@@ -32,7 +33,7 @@ from holdfast.runtime import endpoints
 from holdfast.runtime.hollow import HollowTimings
 from holdfast.system.metrics import kubelet
 from holdfast.system.network import host_ipv6, ip_families
-from holdfast.system.process import heap, logs
+from holdfast.system.process import heap
 from holdfast.system.process.concurrency import run_until_signal
 from holdfast.system.process.flags import PATH, SETTINGS, ProgramCommand
 

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import click
 
+import holdfast.system.process.logs as logs  # before whatever imports structlog
 from holdfast.api.errors import ApiError
 from holdfast.storaged import main
 from holdfast.storaged.commands import EngineError
-from holdfast.system.process import logs
 from holdfast.system.process.concurrency import run_until_signal
 from holdfast.system.process.flags import PATH, SETTINGS, ProgramCommand
 

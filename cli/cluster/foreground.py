@@ -17,6 +17,7 @@ import time
 
 import uvloop
 
+import holdfast.system.process.logs as logs  # before whatever imports structlog
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import (
     conflicts,
@@ -33,7 +34,6 @@ from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.cluster.supervisor import ProcessSupervisor, until_signalled
 from holdfast.cli.program_table import RUNTIME, MachineRole, names_with_role
 from holdfast.cli.programs import module_argv
-from holdfast.system.process import logs
 
 NODES_SHOWN_MAX = 10
 DETACHED = "HOLDFAST_DETACHED"

@@ -16,8 +16,8 @@ from pathlib import Path
 import structlog
 import uvloop
 
+import holdfast.system.process.logs as logs  # before whatever imports structlog
 from holdfast.control.store.engine import StoreError
-from holdfast.system.process import logs
 
 OOM_SCORE_STEP = 100
 """Added to the inherited oom_score_adj, so that the kernel kills a worker before its parent."""

@@ -21,7 +21,7 @@ def run(script: str) -> None:
 def test_a_module_is_loaded_at_its_first_use_or_before_a_command_changes_the_machine() -> None:
     run("""
         import tarfile, yaml
-        from holdfast.api import quantity as amounts, times
+        from holdfast.api.values import quantity as amounts, times
         assert not {"tarfile", "yaml", "holdfast.api.values.quantity"} & sys.modules.keys()
         assert yaml.safe_load("[1]") == [1] and yaml is sys.modules["yaml"]
         assert not hasattr(sys.modules["holdfast.api"], "times")

@@ -14,7 +14,7 @@ from holdfast.system.process.logs import LineLogger
 
 LOGGING_PROGRAM = """
 import sys
-from holdfast.api import logs
+from holdfast.system.process import logs
 import structlog
 logs.configure("test")
 structlog.get_logger().error("one", number=1 << 70, text="\\udcff", what=object, **{"ö": {1: 2}})

@@ -34,7 +34,7 @@ assert ssl.create_default_context().get_ca_certs() and os.memfd_create and os.pi
 ctypes.CDLL("libnftables.so.1")
 """
 LIST_PROGRAMS = """
-from holdfast.api import installed_programs
+from holdfast.system.packages import installed_programs
 for each in installed_programs.survey(is_node=True):
     assert each.version and not each.problem, each
     print(each.path)
