@@ -67,7 +67,7 @@ DEPENDENCIES = {
     "configuration": ("applications", "rollouts"),
     "dependencies": ("applications",),
     "enrollment": ("storagepool", "volumes"),
-    "federation": ("gateway", "objectives"),
+    "federation": ("objectives",),
     "gateway": ("federation", "network", "networkpolicy", "objectives", "tracing", "usage"),
     "machines": ("backups", "enrollment", "network", "storagepool", "volumes"),
     "network": ("federation",),

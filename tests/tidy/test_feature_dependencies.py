@@ -8,7 +8,6 @@ from tests.tidy.source import imports, product
 MUTUAL = {
     ("backups", "storagepool"),
     ("backups", "volumes"),
-    ("federation", "gateway"),
     ("machines", "storagepool"),
     ("machines", "volumes"),
     ("storagepool", "volumes"),

@@ -23,6 +23,7 @@ from holdfast.api.features.gateway.routing.keys import backend_references
 from holdfast.api.objects import network_policy, template_namespaces
 from holdfast.api.rpc.v1.gateways_pb2 import ClientValidation, RouteRule, RoutingItem
 from holdfast.control.cache import CacheEventType, CacheUpdate
+from holdfast.control.controllers.custom_status import CustomCondition
 from holdfast.control.features.gateway.certificates import issuers, requesters
 from holdfast.control.features.gateway.certificates.status import certificate_statuses
 from holdfast.control.features.gateway.controllers.gateway_api.dependencies import RecordingView
@@ -30,7 +31,6 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     KIND_NAMES,
     PORT_ROUTES,
     ROUTES,
-    GatewayApiCondition,
     Tree,
     object_key,
     seniority,
@@ -237,7 +237,7 @@ def _add_routes(
 
 
 def _add_conditions(
-    key: Key, by_parent: Iterable[tuple[Tree, list[GatewayApiCondition]]], routes: ServedRoutes
+    key: Key, by_parent: Iterable[tuple[Tree, list[CustomCondition]]], routes: ServedRoutes
 ) -> None:
     for _, conditions in by_parent:
         for condition in conditions:

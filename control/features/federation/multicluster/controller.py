@@ -20,6 +20,7 @@ from holdfast.api.features.federation import federation, multicluster
 from holdfast.api.features.federation.multicluster import EXPORTED_SERVICES, EXPORTS, IMPORTS
 from holdfast.api.kinds.indexes import SERVICE, SERVICE_LABEL
 from holdfast.api.objects.rules.addresses import CIDRS
+from holdfast.control.controllers.custom_status import CustomCondition
 from holdfast.control.controllers.endpointslice.controller import MANAGED_BY
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.controllers.reconcile import (
@@ -38,7 +39,6 @@ from holdfast.control.features.federation.multicluster import (
     imports,
     writes,
 )
-from holdfast.control.features.federation.multicluster.imports import Condition
 from holdfast.control.features.federation.multicluster.membership import ClusterSet, cluster_set_of
 from holdfast.control.registry.addresses import cidrs
 from holdfast.system.network import ip_families
@@ -149,7 +149,7 @@ class MultiClusterServiceController:
         if service_import is not None and not imports.is_managed(service_import):
             rejection = "A ServiceImport of this name exists, and Holdfast did not create it"
         if rejection:
-            ready = Condition("Ready", False, "Failed", rejection)
+            ready = CustomCondition("Ready", False, "Failed", rejection)
         return actions + imports.write_export_status(export, merged, ready, subject.now)
 
     def _import(
@@ -168,7 +168,7 @@ class MultiClusterServiceController:
             return []
         families = merged.families(_supported_families(view))
         actions: list[WriteAction] = []
-        ready = Condition("Ready", False, "Pending", "The derived Service is not created yet")
+        ready = CustomCondition("Ready", False, "Pending", "The derived Service is not created yet")
         if service is not None and not derived.can_update(service.message, merged, families):
             actions, service = writes.delete(*subject.imported_slices(), service), None
         elif is_taken:
@@ -186,7 +186,7 @@ class MultiClusterServiceController:
                 ready = imports.ready_condition(merged, subject.cluster_set.silent)
         actions, rejection = self._track((key, IMPORTS), actions)
         if rejection:
-            ready = Condition("Ready", False, "Failed", rejection)
+            ready = CustomCondition("Ready", False, "Failed", rejection)
         served_by = service.message if service else None
         desired_import = imports.desired_import(key, merged, served_by, entry)
         own_writes = writes.put(view, IMPORTS, desired_import)

@@ -13,8 +13,9 @@ from holdfast.api.codec.special_types import json_text
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.federation import multicluster
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
+from holdfast.control.controllers import custom_status
+from holdfast.control.controllers.custom_status import CustomCondition
 from holdfast.control.features.federation.multicluster.conflicts import MergedService, conflict_of
-from holdfast.control.features.gateway.controllers.gateway_api import objects
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Service
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
     from holdfast.control.controllers.reconcile import ReconcileKey, WriteAction
     from holdfast.control.features.federation.multicluster.exports import ExportProblem, LocalExport
 
-Condition = objects.GatewayApiCondition
-"""This API has the same conditions as Gateway API."""
 MANAGED_LABEL = "holdfast.dev/imported"
 """Marks the ServiceImports that Holdfast writes. It leaves all others alone."""
 
@@ -68,16 +67,16 @@ def desired_import(
     return message
 
 
-def ready_condition(merged: MergedService, silent: Container[str]) -> Condition:
+def ready_condition(merged: MergedService, silent: Container[str]) -> CustomCondition:
     """Return the condition of a ServiceImport that is served."""
     message = "The service can be used"
     if names := sorted(export.cluster for export in merged.exports if export.cluster in silent):
         message += f". The endpoints of silent members are a last resort: {', '.join(names)}"
-    return Condition("Ready", True, "Ready", message)
+    return CustomCondition("Ready", True, "Ready", message)
 
 
 def write_import_status(
-    entry: CacheEntry, merged: MergedService, ready: Condition, now: float
+    entry: CacheEntry, merged: MergedService, ready: CustomCondition, now: float
 ) -> list[WriteAction]:
     """Return the write, if one is needed, that updates a ServiceImport's status."""
     clusters = [{"cluster": name} for name in sorted(export.cluster for export in merged.exports)]
@@ -89,49 +88,49 @@ def write_invalid_status(
 ) -> list[WriteAction]:
     """Return the write, if one is needed, that marks a ServiceExport as invalid."""
     conditions = [
-        Condition("Valid", False, *problem),
-        Condition("Ready", False, "Failed", problem.message),
+        CustomCondition("Valid", False, *problem),
+        CustomCondition("Ready", False, "Failed", problem.message),
     ]
     return _write(entry, conditions, now)
 
 
 def write_export_status(
-    entry: CacheEntry, merged: MergedService, ready: Condition, now: float
+    entry: CacheEntry, merged: MergedService, ready: CustomCondition, now: float
 ) -> list[WriteAction]:
     """Return the write, if one is needed, that updates a valid ServiceExport's status."""
     conflict = conflict_of(merged)
     conditions = [
-        Condition("Valid", True, "Valid", "The Service can be exported"),
+        CustomCondition("Valid", True, "Valid", "The Service can be exported"),
         ready,
-        Condition("Conflict", True, *conflict)
+        CustomCondition("Conflict", True, *conflict)
         if conflict
-        else Condition("Conflict", False, "NoConflicts", "All exports of the Service agree"),
+        else CustomCondition("Conflict", False, "NoConflicts", "All exports of the Service agree"),
     ]
     return _write(entry, conditions, now)
 
 
-def export_condition(local: LocalExport, *, is_member: bool, is_stored: bool) -> Condition:
+def export_condition(local: LocalExport, *, is_member: bool, is_stored: bool) -> CustomCondition:
     """Return the condition Ready of a valid ServiceExport."""
     if not is_member:
         message = "This cluster is in no federation, so only its own pods can use the service"
-        return Condition("Ready", False, "Pending", message)
+        return CustomCondition("Ready", False, "Pending", message)
     if not is_stored:
-        return Condition("Ready", False, "Pending", "The ExportedService is not written yet")
+        return CustomCondition("Ready", False, "Pending", "The ExportedService is not written yet")
     if local.metadata_error:
         message = f"The Service is exported without labels and annotations: {local.metadata_error}"
-        return Condition("Ready", False, "Failed", message)
+        return CustomCondition("Ready", False, "Failed", message)
     message = "The other members can import the Service"
     if local.is_partial:
         message += (
             ", but not all of its endpoints: only those in this cluster's pod ranges, and at most "
             f"{multicluster.ENDPOINTS_MAX}"
         )
-    return Condition("Ready", True, "Ready", message)
+    return CustomCondition("Ready", True, "Ready", message)
 
 
 def _write(
-    entry: CacheEntry, conditions: Sequence[Condition], now: float, **fields: Any
+    entry: CacheEntry, conditions: Sequence[CustomCondition], now: float, **fields: Any
 ) -> list[WriteAction]:
     content = content_of(entry.message)
-    trees = objects.condition_trees(conditions, content.get("status") or {}, entry, now)
-    return objects.write_status(entry, content, {"conditions": trees, **fields})
+    trees = custom_status.condition_trees(conditions, content.get("status") or {}, entry, now)
+    return custom_status.write_status(entry, content, {"conditions": trees, **fields})

@@ -12,15 +12,14 @@ from typing import TYPE_CHECKING
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway.gateway import CONTROLLER_NAME, GROUP
+from holdfast.control.controllers.custom_status import condition_trees, write_status
 from holdfast.control.controllers.reconcile import NOTHING, ClusterView, Decision
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     KIND_NAMES,
     SpecError,
     Tree,
     check_fields,
-    condition_trees,
     outcome,
-    write_status,
 )
 
 if TYPE_CHECKING:

@@ -17,6 +17,7 @@ from holdfast.api import identity, kinds
 from holdfast.api.crd.definitions import CRD_RESOURCE
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway.gateway import BACKEND_TLS_POLICIES, GATEWAY_CLASSES, GATEWAYS
+from holdfast.control.controllers.custom_status import condition_trees, write_status
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.controllers.reconcile import ClusterView, Decision, EventHandler, ReconcileKey
 from holdfast.control.controllers.registration import ControllerRegistration
@@ -28,9 +29,7 @@ from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     ROUTES,
     SpecError,
     Tree,
-    condition_trees,
     outcome,
-    write_status,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.policy_status import reconcile_policy
 from holdfast.control.features.gateway.controllers.gateway_api.routes import (

@@ -22,6 +22,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import (
     TlsHost,
 )
 from holdfast.api.values import names
+from holdfast.control.controllers.custom_status import CustomCondition, condition_trees
 from holdfast.control.features.gateway.controllers.exposure import Exposure, ExposureRequest
 from holdfast.control.features.gateway.controllers.gateway_api.merging import (
     CONFLICTS,
@@ -29,10 +30,8 @@ from holdfast.control.features.gateway.controllers.gateway_api.merging import (
     MergedListener,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
-    GatewayApiCondition,
     SpecError,
     Tree,
-    condition_trees,
     outcome,
 )
 
@@ -231,16 +230,16 @@ class ParentStatusBuilder:
             for listener in listeners
         ]
 
-    def _listener_conditions(self, listener: MergedListener) -> list[GatewayApiCondition]:
+    def _listener_conditions(self, listener: MergedListener) -> list[CustomCondition]:
         rejection = listener.rejection
         unresolved = listener.certificate_error or listener.spec.kinds_error
-        conflicted = GatewayApiCondition(
+        conflicted = CustomCondition(
             "Conflicted", False, "NoConflicts", "No other listener conflicts with this one"
         )
         error = self._pending([listener])
         if rejection is not None and rejection.reason in CONFLICTS:
             error = rejection
-            conflicted = GatewayApiCondition("Conflicted", True, error.reason, error.message)
+            conflicted = CustomCondition("Conflicted", True, error.reason, error.message)
         elif cause := self.merged.rejection if listener.is_valid else rejection or unresolved:
             error = SpecError(cause.message, "Invalid")
         return [
@@ -251,17 +250,15 @@ class ParentStatusBuilder:
         ]
 
 
-def _accepted(
-    rejection: SpecError | None, listeners: Sequence[MergedListener]
-) -> GatewayApiCondition:
+def _accepted(rejection: SpecError | None, listeners: Sequence[MergedListener]) -> CustomCondition:
     invalid = [listener.spec.name for listener in listeners if not listener.is_valid]
     if rejection is None and invalid:
         message = f"These listeners are not valid: {', '.join(invalid)}"
-        return GatewayApiCondition("Accepted", True, "ListenersNotValid", message)
+        return CustomCondition("Accepted", True, "ListenersNotValid", message)
     return outcome("Accepted", rejection, "All listeners are valid")
 
 
-def _insecure_validation(merged: MergedGateway) -> Iterator[GatewayApiCondition]:
+def _insecure_validation(merged: MergedGateway) -> Iterator[CustomCondition]:
     ports = {
         port
         for port, listeners in merged.ports.items()
@@ -272,7 +269,7 @@ def _insecure_validation(merged: MergedGateway) -> Iterator[GatewayApiCondition]
     if ports:
         numbers = ", ".join(map(str, sorted(ports)))
         message = f"Clients without a valid certificate are accepted on these ports: {numbers}"
-        yield GatewayApiCondition(
+        yield CustomCondition(
             "InsecureFrontendValidationMode", True, "ConfigurationChanged", message
         )
 

@@ -12,18 +12,17 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.crd.objects import content_of
 from holdfast.api.features.gateway.gateway import GROUP
+from holdfast.control.controllers.custom_status import CustomCondition, write_status
 from holdfast.control.controllers.reconcile import NOTHING, Decision, ReconcileKey
 from holdfast.control.features.gateway.controllers.gateway_api.backend_tls import (
     policy_targets,
     resolve_policy,
 )
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
-    GatewayApiCondition,
     SpecError,
     Tree,
     outcome,
     shared_statuses,
-    write_status,
 )
 
 if TYPE_CHECKING:
@@ -52,7 +51,7 @@ def reconcile_policy(
 
 def policy_conditions(
     view: RecordingView, state: GatewayApiState, entry: CacheEntry
-) -> list[tuple[Tree, list[GatewayApiCondition]]]:
+) -> list[tuple[Tree, list[CustomCondition]]]:
     """Return a reference to each ancestor, with the conditions for it."""
     policy = resolve_policy(view, entry)
     target_errors: dict[ReconcileKey, SpecError | None] = {}

@@ -25,6 +25,7 @@ from holdfast.api.rpc.v1.gateways_pb2 import (
     TlsHost,
     WeightedBackend,
 )
+from holdfast.control.controllers.custom_status import CustomCondition
 from holdfast.control.features.gateway.controllers.gateway_api import hostnames
 from holdfast.control.features.gateway.controllers.gateway_api.gateways import frontend_key
 from holdfast.control.features.gateway.controllers.gateway_api.merging import (
@@ -33,7 +34,6 @@ from holdfast.control.features.gateway.controllers.gateway_api.merging import (
 from holdfast.control.features.gateway.controllers.gateway_api.objects import (
     KIND_NAMES,
     REQUEST_ROUTES,
-    GatewayApiCondition,
     SpecError,
     Tree,
     check_fields,
@@ -81,7 +81,7 @@ class TranslatedRoute:
     items: list[RoutingItem] = field(default_factory=list)
     listeners: list[tuple[ReconcileKey, str]] = field(default_factory=list)
     """The parents and names of the listeners in whose attachedRoutes it counts."""
-    conditions: list[tuple[Tree, list[GatewayApiCondition]]] = field(default_factory=list)
+    conditions: list[tuple[Tree, list[CustomCondition]]] = field(default_factory=list)
     """Each parentRef that the built-in gateway is responsible for, with its conditions."""
     udp_backends: dict[str, Sequence[WeightedBackend]] = field(default_factory=dict)
     """The backends of a UDPRoute by listener key. They do not enter the routing table."""
@@ -135,7 +135,7 @@ def translate_route(
             # The specification prescribes the first two words.
             message = f"Dropped Rules respond with 500: {dropped.message}"
             conditions.append(
-                GatewayApiCondition("PartiallyInvalid", True, "UnsupportedValue", message)
+                CustomCondition("PartiallyInvalid", True, "UnsupportedValue", message)
             )
         route.conditions.append((reference, conditions))
     return route
