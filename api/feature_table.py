@@ -78,7 +78,7 @@ DEPENDENCIES = {
     "rotation": ("gateway",),
     "storagepool": ("backups", "machines", "network", "volumes"),
     "upgrades": ("backups", "machines", "storagepool"),
-    "volumes": ("backups", "machines", "storagepool"),
+    "volumes": ("backups", "storagepool"),
 }
 """The other features that each feature imports. A test compares this with the source."""
 

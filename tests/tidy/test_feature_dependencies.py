@@ -9,7 +9,6 @@ MUTUAL = {
     ("backups", "storagepool"),
     ("backups", "volumes"),
     ("machines", "storagepool"),
-    ("machines", "volumes"),
     ("storagepool", "volumes"),
 }
 """Do not add to these. Give one feature a registry, to which the other adds itself."""

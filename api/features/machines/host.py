@@ -7,13 +7,13 @@ import math
 import os
 import re
 import time
-from collections.abc import Sequence
 from pathlib import Path
 
 from holdfast.api import build_info
-from holdfast.api.features.machines import file_systems, forecast, installed_files
+from holdfast.api.features.machines import file_systems, installed_files
 from holdfast.api.features.machines.spool import RequestSpool
 from holdfast.api.features.machines.volume_owners import VolumeOwners
+from holdfast.api.features.volumes import forecast
 from holdfast.api.local import gateway_files
 from holdfast.api.machines.v1.machines_pb2 import MachineStatus
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
@@ -21,9 +21,6 @@ from holdfast.system.packages import installed_programs
 from holdfast.system.text.phrases import join_first, truncate
 
 ROOT = Path("/")
-FULL_WITHIN_S = 86400.0
-CALM_S = 1800.0
-"""How long a disk stays reported after its last bad forecast, unless space has been freed."""
 FIRST_SURVEY_S, SURVEY_INTERVAL_S = 10.0, 600.0
 """When the outside programs are asked for their versions, which must not delay a start."""
 _LIBRARIES_INTERVAL_S = 60.0
@@ -34,25 +31,6 @@ _REPLACED_LIBRARY = re.compile(r"/(lib(?:c|ssl|crypto)\.so\.\d+)[^/\n]* \(delete
 """Finds libc and OpenSSL in /proc/PID/maps, if the mapped file is no longer the installed one."""
 _SYSTEM_SLICES = ("sys/fs/cgroup/system.slice", "sys/fs/cgroup/systemd/system.slice")
 """Where systemd keeps its services, with cgroup v2 and v1."""
-
-
-class DiskTrend:
-    """Follows the free space of one disk."""
-
-    def __init__(self) -> None:
-        self._samples: Sequence[forecast.FreeSpace] = ()
-        self._last_bad = forecast.FreeSpace(-math.inf, 0)
-
-    def is_filling(self, sample: forecast.FreeSpace, total_bytes: int) -> bool:
-        """Add a measurement, and return whether the disk is full or will be within a day."""
-        self._samples = forecast.add_sample(self._samples, sample)
-        left_s = forecast.seconds_until_full(self._samples)
-        if left_s is not None and left_s <= FULL_WITHIN_S:
-            self._last_bad = self._samples[-1]
-        if sample.free_bytes < min(total_bytes // 100, 1 << 30):
-            return True  # A full disk no longer shows a trend.
-        bad = self._last_bad
-        return sample.at < bad.at + CALM_S and sample.free_bytes <= 2 * bad.free_bytes
 
 
 class HostObserver:
@@ -67,7 +45,7 @@ class HostObserver:
         self._files = MachineReport()
         self._volume_owners = VolumeOwners(data_dir)
         self._files_at = -math.inf
-        self._trends: dict[int, DiskTrend] = {}  # by device
+        self._trends: dict[int, forecast.DiskTrend] = {}  # by device
         self._is_node = is_node
         self._outdated: list[str] = []
         self._haproxy = ""
@@ -139,7 +117,7 @@ class HostObserver:
             with contextlib.suppress(OSError):
                 device, usage = directory.stat().st_dev, os.statvfs(directory)
                 sample = forecast.FreeSpace(time.monotonic(), usage.f_bavail * usage.f_frsize)
-                trend = self._trends.setdefault(device, DiskTrend())
+                trend = self._trends.setdefault(device, forecast.DiskTrend())
                 if trend.is_filling(sample, usage.f_blocks * usage.f_frsize):
                     filling.setdefault(device, str(directory))
         return list(filling.values())

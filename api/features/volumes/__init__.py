@@ -1,1 +1,1 @@
-"""The kind VolumeMove, and the objects of volume snapshots."""
+"""The kind VolumeMove, the objects of volume snapshots, and the forecast of free space."""

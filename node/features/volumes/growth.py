@@ -10,8 +10,7 @@ import math
 import os
 from collections.abc import Mapping
 
-from holdfast.api.features.machines.forecast import SAMPLE_INTERVAL_S, FreeSpace
-from holdfast.api.features.machines.host import DiskTrend
+from holdfast.api.features.volumes.forecast import SAMPLE_INTERVAL_S, DiskTrend, FreeSpace
 from holdfast.api.objects.fault_events import FILLING_REPEAT_S
 from holdfast.node.stats.full_volumes import EVERY_S, ClaimName
 

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.api.features.machines import forecast, host, reporter, windows
+from holdfast.api.features.machines import host, reporter, windows
+from holdfast.api.features.volumes import forecast
 from holdfast.api.machines.v1.machines_pb2 import Machine, MaintenanceWindow
 from holdfast.api.meta.v1.custom_pb2 import CustomObject
 from holdfast.api.values.times import parse_time
@@ -55,7 +56,7 @@ USES: dict[str, tuple[Callable[[float], float], int]] = {
 
 @pytest.mark.parametrize("name", USES)
 def test_only_lasting_growth_is_reported(name: str) -> None:
-    (used_gib, expected), trend, states = USES[name], host.DiskTrend(), [False]
+    (used_gib, expected), trend, states = USES[name], forecast.DiskTrend(), [False]
     for minute in range(12 * 60):
         sample = forecast.FreeSpace(minute * 60, int((20 - used_gib(minute / 60)) * GIB))
         if trend.is_filling(sample, 20 * GIB) != states[-1]:
