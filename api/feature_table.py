@@ -53,16 +53,7 @@ FEATURES = (
 """The features, in the order in which they register."""
 DEPENDENCIES = {
     "applications": ("backups", "gateway", "images", "log_search", "operations", "rollouts"),
-    "backups": (
-        "alerts",
-        "federation",
-        "gateway",
-        "images",
-        "network",
-        "operations",
-        "storagepool",
-        "volumes",
-    ),
+    "backups": ("alerts", "federation", "gateway", "images", "network", "operations", "volumes"),
     "builtin_objects": ("backups", "federation", "volumes"),
     "configuration": ("applications", "rollouts"),
     "dependencies": ("applications",),
@@ -72,13 +63,13 @@ DEPENDENCIES = {
     "machines": ("backups", "enrollment", "network", "storagepool", "volumes"),
     "network": ("federation",),
     "networkpolicy": ("network",),
-    "nodepools": ("enrollment", "machines", "network", "storagepool", "volumes"),
+    "nodepools": ("enrollment", "machines", "network", "volumes"),
     "rewinds": ("machines",),
     "rollouts": ("objectives",),
     "rotation": ("gateway",),
     "storagepool": ("backups", "machines", "network", "volumes"),
     "upgrades": ("backups", "machines", "storagepool"),
-    "volumes": ("backups", "storagepool"),
+    "volumes": ("backups",),
 }
 """The other features that each feature imports. A test compares this with the source."""
 

@@ -12,7 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.api.features.storagepool.pools import COPIES, PoolDiskState, PoolSpace
+from holdfast.api.features.storagepool.pools import COPIES, PoolDiskState
+from holdfast.api.objects.storage.replicated import PoolSpace
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolObservation, StorageAssignment
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDataStatus
 from holdfast.storaged.ceph import config

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from holdfast.api.features.storagepool import pools
 from holdfast.api.local import storage_files
+from holdfast.api.objects.storage import replicated
 from tests.storage_faults.lab import DISK_SIZE, POD, StorageLab
 from tests.support.installed_cluster import FIRST
 
@@ -161,7 +162,7 @@ def fill(lab: StorageLab, _: random.Random, *, add_disks: bool) -> str:
 
     def is_blocked() -> bool:
         stalled = time.monotonic() - lab.writers.commits[-1].acknowledged_at > STALLED_S
-        return stalled and lab.pool()["status"]["data"]["space"] == pools.PoolSpace.FULL
+        return stalled and lab.pool()["status"]["data"]["space"] == replicated.PoolSpace.FULL
 
     with lab.undisturbed():
         lab.holdfast("storage", "reserve", str(reserve))

@@ -17,6 +17,7 @@ from typing import Any
 from bench import rest
 from holdfast.api.features.storagepool import pools
 from holdfast.api.objects import taints
+from holdfast.api.objects.storage import replicated
 from holdfast.cli.session import LOCAL_KUBECONFIG
 from tests.machines.light import public_images
 from tests.machines.sets import Machines
@@ -75,7 +76,7 @@ class StorageLab(InstalledCluster):
 
     def pool(self) -> dict[str, Any]:
         """Return the StoragePool."""
-        return self._get(f"/apis/holdfast.dev/v1/storagepools/{pools.NAME}")
+        return self._get(f"/apis/holdfast.dev/v1/storagepools/{replicated.POOL_NAME}")
 
     def volumes(self) -> list[dict[str, Any]]:
         """Return the PersistentVolumes."""
@@ -166,7 +167,7 @@ class StorageLab(InstalledCluster):
             status["phase"] == pools.PoolPhase.HEALTHY
             and status["observedGeneration"] == pool["metadata"]["generation"]
             and [disk["state"] for disk in status["disks"]] == ["Up"] * len(self.names)
-            and status["data"]["space"] == pools.PoolSpace.ENOUGH
+            and status["data"]["space"] == replicated.PoolSpace.ENOUGH
             and all(node.get("okToStop") for node in status["nodes"])
             and {node.get("bootID") for node in status["nodes"]}
             == {self.run(name, "cat", boot_id).strip() for name in self.names}

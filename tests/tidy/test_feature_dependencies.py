@@ -6,10 +6,8 @@ from holdfast.api.feature_table import DEPENDENCIES, FEATURES
 from tests.tidy.source import imports, product
 
 MUTUAL = {
-    ("backups", "storagepool"),
     ("backups", "volumes"),
     ("machines", "storagepool"),
-    ("storagepool", "volumes"),
 }
 """Do not add to these. Give one feature a registry, to which the other adds itself."""
 

@@ -81,7 +81,7 @@ def fill(team: YearTeam) -> None:
     """Let somebody else fill the pool under PostgreSQL, until the administrator makes room."""
 
     def is_full() -> bool:
-        return storage_pools.status(team.lab)["data"].get("space") == pools.PoolSpace.FULL
+        return storage_pools.status(team.lab)["data"].get("space") == replicated.PoolSpace.FULL
 
     admin = NamespaceUser(team.lab, team.admin.config, "default")
     admin.holdfast("apply", "-f", "-", "--wait", TIMEOUT, stdin=_FILLER)

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.bulk.object_watch import TRANSIENT_REASONS
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.storagepool.pools import NAME, RESOURCE
 from holdfast.api.messages import copy_of
+from holdfast.api.objects.storage.replicated import POOL_NAME, POOLS
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -22,7 +22,7 @@ CONFLICTS_MAX = 10
 async def find_pool(client: Client, *, stale: bool = False) -> StoragePool | None:
     """Return the pool, or None if there is none."""
     with tolerating(Reason.NOT_FOUND):
-        return await client.get(RESOURCE, NAME, stale=stale)
+        return await client.get(POOLS, POOL_NAME, stale=stale)
     return None
 
 
@@ -45,7 +45,7 @@ async def edit_pool(
             raise ApiError(Reason.CONFLICT, message)
         edit(new := copy_of(old))
         with tolerating(Reason.CONFLICT):
-            return old, old if new == old else await client.update(RESOURCE, new)
+            return old, old if new == old else await client.update(POOLS, new)
     raise ApiError(Reason.CONFLICT, "the pool keeps changing: try again")
 
 

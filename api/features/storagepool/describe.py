@@ -11,6 +11,7 @@ from holdfast.api.describe import parts
 from holdfast.api.describe.layout import DescribeTable, Fields
 from holdfast.api.features.storagepool import disks, pools, progress
 from holdfast.api.kinds import cells
+from holdfast.api.objects.storage import replicated
 from holdfast.system.text.phrases import join_first, size_text
 
 if TYPE_CHECKING:
@@ -19,8 +20,8 @@ if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, StoragePool
 
 _SPACE: dict[str, str] = {
-    pools.PoolSpace.NEARLY_FULL: " (nearly full)",
-    pools.PoolSpace.FULL: " (full)",
+    replicated.PoolSpace.NEARLY_FULL: " (nearly full)",
+    replicated.PoolSpace.FULL: " (full)",
 }
 
 
@@ -109,4 +110,4 @@ def _describe(pool: StoragePool, related: RelatedObjects, now: float) -> Fields:
 
 def register(describers: Describers) -> None:
     """Add the pool's page."""
-    describers.pages[pools.RESOURCE] = _describe
+    describers.pages[replicated.POOLS] = _describe

@@ -1,5 +1,7 @@
 """The names and limits of StoragePool.
 
+Those that volumes and backups also need are in `api.objects.storage.replicated`.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -12,15 +14,8 @@ if TYPE_CHECKING:
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
     from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 
-RESOURCE = "storagepools.holdfast.dev"
-NAME = "replicated"
-KEY = (RESOURCE, "", NAME)
 SERVICE = "holdfast.api.rpc.v1.Storage"
 FINALIZER = "holdfast.dev/erase-disks"
-SECRET = "holdfast-storage-pool"  # noqa: S105
-"""The Secret in kube-system from which all of the pool's keys are derived."""
-ROTATION_SECRET = f"{SECRET}-rotation"
-"""Exists from the first rotation on, and then takes precedence over `SECRET`."""
 DECLARED_LOST = "holdfast.dev/lost-storage-pool"
 """An annotation with a pool's UID. The pool can then be deleted with its volumes, and a Node that
 was away at that time erases its part."""
@@ -65,14 +60,6 @@ class PoolDiskState(StrEnum):
     """Its node runs, but cannot find the pool's data on it."""
     RELEASED = "Released"
     """It has left the pool, and its node has yet to erase it."""
-
-
-class PoolSpace(StrEnum):
-    """The values of `status.data.space`."""
-
-    ENOUGH = "Enough"
-    NEARLY_FULL = "NearlyFull"
-    FULL = "Full"
 
 
 def set_owner(metadata: ObjectMeta, pool: StoragePool) -> None:

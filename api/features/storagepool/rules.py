@@ -10,6 +10,7 @@ import re
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.storagepool import pools
+from holdfast.api.objects.storage import replicated
 from holdfast.api.values import names, quantity
 
 if TYPE_CHECKING:
@@ -23,7 +24,11 @@ _DEVICE = re.compile(r"/dev/[\w/.:+@=#-]{1,250}", re.ASCII)
 
 def name_rule(name: str) -> str:
     """Return why a name is invalid, or ""."""
-    return "" if name == pools.NAME else f'must be "{pools.NAME}", because a cluster has only one'
+    return (
+        ""
+        if name == replicated.POOL_NAME
+        else f'must be "{replicated.POOL_NAME}", because a cluster has only one'
+    )
 
 
 def device_rule(path: str) -> str:

@@ -26,7 +26,7 @@ QUIET_S = 3.0
 """The least time between two reports of progress."""
 RECHECK_S = 15.0
 """How long a node gets to look again at a disk that it had rejected before the command began."""
-SUBJECT = f"storagepool/{pools.NAME}"
+SUBJECT = f"storagepool/{replicated.POOL_NAME}"
 
 
 def confirm(consequence: str, *, yes: bool) -> None:
@@ -50,9 +50,9 @@ class PoolChange:
             old, new = await pool_client.edit_pool(self._client, lambda p: disks.ensure(p, wanted))
         else:
             old, new = StoragePool(), StoragePool()
-            new.metadata.name = pools.NAME
+            new.metadata.name = replicated.POOL_NAME
             disks.ensure(new, wanted)
-            new = await self._client.create(pools.RESOURCE, new)
+            new = await self._client.create(replicated.POOLS, new)
         for disk in disks.lacking(new, wanted):
             session.warn(
                 f"{disk.node} keeps its disks, and gets no {disks.source(disk)}: use `holdfast "
@@ -104,7 +104,7 @@ class PoolChange:
 
     async def _annotate_as_lost(self, uid: str | None) -> None:
         patch = orjson.dumps({"metadata": {"annotations": {pools.DECLARED_LOST: uid}}})
-        await self._client.patch(pools.RESOURCE, pools.NAME, "", "merge", patch)
+        await self._client.patch(replicated.POOLS, replicated.POOL_NAME, "", "merge", patch)
 
     async def disable(self, uid: str) -> None:
         """Delete the pool."""
@@ -115,7 +115,7 @@ class PoolChange:
                 return []
             return [progress.of_deletion(pool)]
 
-        await self._client.delete(pools.RESOURCE, pools.NAME, uid=uid)
+        await self._client.delete(replicated.POOLS, replicated.POOL_NAME, uid=uid)
         click.echo(f"{SUBJECT} deleted")
         if self._waits:
             await self.wait(pending)

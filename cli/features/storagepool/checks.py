@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.client import Client
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.storagepool import describe, pools, progress
+from holdfast.api.features.storagepool import describe, progress
 from holdfast.api.features.storagepool.client import find_pool
+from holdfast.api.objects.storage import replicated
 from holdfast.cli.checks.objects import NOTICE, read_problems
 from holdfast.cli.checks.results import CheckResult, HealthCheck, failure, problems_or, warning
 from holdfast.system.text.escapes import printable
@@ -45,7 +46,9 @@ async def _collect(scope: CheckScope) -> StoragePoolFact | None:
         pool = None
         with tolerating(*Reason):  # Other checks report a cluster that does not respond.
             pool = await find_pool(client, stale=True)
-        return StoragePoolFact(pool, await read_problems(client, pools.RESOURCE)) if pool else None
+        return (
+            StoragePoolFact(pool, await read_problems(client, replicated.POOLS)) if pool else None
+        )
 
 
 def _evaluate(fact: StoragePoolFact) -> list[CheckResult]:

@@ -11,6 +11,7 @@ import click
 from holdfast.api.describe import layout
 from holdfast.api.features.storagepool import client as pool_client
 from holdfast.api.features.storagepool import describe, disks, pools, rules
+from holdfast.api.objects.storage import replicated
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli import confirmation, session
 from holdfast.cli.checks.objects import read_problems
@@ -91,12 +92,14 @@ async def status(client: Client, _target: ClusterTarget, as_json: bool) -> None:
     """Show the pool's space, disks and problems, and what you can do about those."""
     pool = await pool_client.get_pool(client)
     if as_json:
-        problems = [*map(reports.of_message, await read_problems(client, pools.RESOURCE))]
-        reports.print_json({"pool": reports.of_object(pools.RESOURCE, pool), "problems": problems})
+        problems = [*map(reports.of_message, await read_problems(client, replicated.POOLS))]
+        reports.print_json(
+            {"pool": reports.of_object(replicated.POOLS, pool), "problems": problems}
+        )
         return
     for line in layout.render(describe.state_fields(pool, time.time())):
         click.echo(line)
-    for problem in await read_problems(client, pools.RESOURCE):
+    for problem in await read_problems(client, replicated.POOLS):
         click.echo(f"\n{problem.reason}: {printable(problem.cause)}")
         for step in problem.steps or [problem.step] * bool(problem.step.text):
             click.echo(f"  {printable(step.text)}{':' if step.lines else ''}")

@@ -26,11 +26,11 @@ from holdfast.api.features.machines.disruption import (
     disruption_blocker,
 )
 from holdfast.api.features.machines.machines import MachineRequestPhase, RebootPhase
-from holdfast.api.features.storagepool import pools
 from holdfast.api.features.storagepool.disruption import stop_obstacle
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest, RebootSpec
 from holdfast.api.objects import kept_pods, readiness
 from holdfast.api.objects.labels import EXCLUDED_FOR_REBOOT, EXCLUDED_FROM_LOAD_BALANCERS
+from holdfast.api.objects.storage import replicated
 from holdfast.control.features.machines import pods
 from holdfast.control.registry.intents import Intent
 
@@ -297,7 +297,7 @@ class RebootPlanner:
         return blocker or self._pool_blocker(name)
 
     def _pool_blocker(self, name: str) -> DisruptionBlocker | None:
-        pool = self._view.get(*pools.KEY)
+        pool = self._view.get(*replicated.POOL_KEY)
         obstacle = stop_obstacle(pool.message, name, self._nodes) if pool else ""
         return DisruptionBlocker(BlockerReason.STORAGE_POOL, obstacle) if obstacle else None
 

@@ -13,11 +13,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.core.v1.core_pb2 import NodeSelectorTerm, PersistentVolume
 from holdfast.api.features.machines import machines
 from holdfast.api.features.nodepools import pools
-from holdfast.api.features.storagepool import pools as storage_pools
 from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.kinds import CUSTOM
 from holdfast.api.objects import affinity
-from holdfast.api.objects.storage import claims, deleted
+from holdfast.api.objects.storage import claims, deleted, replicated
 from holdfast.control.cache.indexes import CLAIM, CLAIMS_AT, NODE, NODE_AT
 
 if TYPE_CHECKING:
@@ -107,7 +106,7 @@ class MachineDataIndex:
         machine = self._view.get(machines.RESOURCE, "", name)
         if machine and machines.CONTROL in machine.message.status.roles:
             yield "the data of a control node"
-        if entry := self._view.get(*storage_pools.KEY):
+        if entry := self._view.get(*replicated.POOL_KEY):
             pool = entry.message
             disks = (*pool.spec.disks, *(item.disk for item in pool.status.disks))
             if any(disk.node == name for disk in disks):

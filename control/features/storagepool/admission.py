@@ -40,7 +40,7 @@ class StoragePoolStrategy(Strategy):
             if disk.name not in known:
                 errors.rule(f"spec.disks[{index}].node", disk.node, _node_rule(disk.node, context))
         if errors:
-            raise invalid("StoragePool", pools.NAME, errors)
+            raise invalid("StoragePool", replicated.POOL_NAME, errors)
 
     def content_warnings(self, new: StoragePool, _context: RequestContext) -> tuple[str, ...]:
         limit = 100 - new.spec.reservePercent
@@ -59,7 +59,7 @@ class StoragePoolStrategy(Strategy):
     def check_delete(self, old: StoragePool, context: RequestContext) -> None:
         is_deleted = old.metadata.HasField("deletionTimestamp")
         if not is_deleted and (message := _deletion_obstacle(old, context)):
-            raise ApiError(Reason.FORBIDDEN, message, pools.RESOURCE, pools.NAME)
+            raise ApiError(Reason.FORBIDDEN, message, replicated.POOLS, replicated.POOL_NAME)
 
 
 def _deletion_obstacle(pool: StoragePool, context: RequestContext) -> str:
@@ -109,15 +109,16 @@ def _contents(context: RequestContext) -> Iterator[str]:
 def _protect_secret(old: Secret, context: RequestContext) -> None:
     name = old.metadata.name
     is_ours = (
-        name in (pools.SECRET, pools.ROTATION_SECRET) and old.metadata.namespace == "kube-system"
+        name in (replicated.POOL_SECRET, replicated.ROTATION_SECRET)
+        and old.metadata.namespace == "kube-system"
     )
-    if is_ours and not context.caller.is_controller and context.view.get(*pools.KEY):
+    if is_ours and not context.caller.is_controller and context.view.get(*replicated.POOL_KEY):
         message = "this Secret holds the keys of the storage pool, and must stay as it is"
         raise ApiError(Reason.FORBIDDEN, message, "secrets", name)
 
 
 def _validate_secret(new: Secret, old: Secret | None, context: RequestContext) -> None:
-    if old is None and new.metadata.name == pools.ROTATION_SECRET:
+    if old is None and new.metadata.name == replicated.ROTATION_SECRET:
         _protect_secret(new, context)
     # Through an owner, a user could have the garbage collector delete it.
     if old and (
@@ -140,7 +141,7 @@ def _annotate(_: str, new: Node, old: Node | None, context: RequestContext) -> t
 
 def _protect_node(old: Node, context: RequestContext) -> None:
     """Keep the Node of a running member. A drain, which waits for the pool, lifts that."""
-    pool = context.view.get(*pools.KEY)
+    pool = context.view.get(*replicated.POOL_KEY)
     if pool is None or old.spec.unschedulable or not readiness.node_ready(old):
         return
     if obstacle := disruption.leave_obstacle(pool.message, old.metadata.name):
@@ -150,7 +151,7 @@ def _protect_node(old: Node, context: RequestContext) -> None:
 
 def register(admission: AdmissionRegistry) -> None:
     """Add the strategy, and the plugins for Secrets, Nodes and VolumeSnapshots."""
-    admission.add_strategies({pools.RESOURCE: StoragePoolStrategy()})
+    admission.add_strategies({replicated.POOLS: StoragePoolStrategy()})
     secrets = AdmissionPlugin(validate=_validate_secret, check_delete=_protect_secret)
     nodes = AdmissionPlugin(
         annotate=_annotate,

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.machines import machines
-from holdfast.api.features.storagepool import disruption, keys, pools
-from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
+from holdfast.api.features.storagepool import disruption, keys
+from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, csi, replicated
+from holdfast.api.objects.storage.replicated import PoolSpace
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolKeyState, StorageAssignment
 from holdfast.api.values import node_addresses
 from holdfast.control.cache.indexes import CLAIM
@@ -25,9 +26,9 @@ if TYPE_CHECKING:
 
 GROWTH_PAUSE_S = 15.0
 """How long after a disk has come or gone the next may restart. Ceph's statistics lag behind."""
-SECRET_KEY = ("secrets", "kube-system", pools.SECRET)
+SECRET_KEY = ("secrets", "kube-system", replicated.POOL_SECRET)
 SECRET_FIELD = "root"  # noqa: S105
-STATE_KEY = ("secrets", "kube-system", pools.ROTATION_SECRET)
+STATE_KEY = ("secrets", "kube-system", replicated.ROTATION_SECRET)
 STATE_FIELD = "state"
 
 
@@ -38,7 +39,11 @@ def root_secret(view: ClusterView) -> bytes:
 
 def key_state(view: ClusterView) -> PoolKeyState:
     """Return the pool's secret, and how far its rotation is."""
-    rotated, first, pool = view.get(*STATE_KEY), view.get(*SECRET_KEY), view.get(*pools.KEY)
+    rotated, first, pool = (
+        view.get(*STATE_KEY),
+        view.get(*SECRET_KEY),
+        view.get(*replicated.POOL_KEY),
+    )
     owners = rotated.message.metadata.ownerReferences if rotated else ()
     if rotated and pool and any(owner.uid == pool.message.metadata.uid for owner in owners):
         return PoolKeyState.FromString(rotated.message.data.get(STATE_FIELD, b""))

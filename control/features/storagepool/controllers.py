@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.features.storagepool import pools
+from holdfast.api.objects.storage import replicated
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -33,7 +34,7 @@ class PoolNodeController:
     def __init__(self) -> None:
         self.event_handlers: Mapping[str, EventHandler] = {
             "nodes": _node_changed,
-            pools.RESOURCE: _pool_changed,
+            replicated.POOLS: _pool_changed,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, _now: float) -> Decision:
@@ -50,7 +51,7 @@ class PoolNodeController:
 
 
 def _wanted(view: ClusterView, node: Node) -> str:
-    pool = view.get(*pools.KEY)
+    pool = view.get(*replicated.POOL_KEY)
     is_able = pool and pools.NODE_FEATURE in node.status.declaredFeatures
     return str(pool.message.metadata.uid) if pool and is_able else ""
 

@@ -13,8 +13,8 @@ import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.storagepool.pools import PoolSpace
 from holdfast.api.objects.storage import claims, deleted, replicated
+from holdfast.api.objects.storage.replicated import PoolSpace
 from holdfast.control.controllers.persistentvolume import lifecycle
 from holdfast.control.registry.intents import Intent, IntentVerb
 

@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.advice.recovery_steps import RecoveryStep, repair_step, shell_line
 from holdfast.api.features.storagepool import describe, disks, disruption, pools, progress
-from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase, PoolSpace
+from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
 from holdfast.api.objects import readiness
+from holdfast.api.objects.storage import replicated
+from holdfast.api.objects.storage.replicated import PoolSpace
 from holdfast.control.features.storagepool import engine_warnings, space_advice, version_health
 from holdfast.control.planning.diagnosis import nodes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDiskStatus, StoragePool
     from holdfast.control.cache import CacheEntry
 
-POOL = Key(*pools.KEY)
+POOL = Key(*replicated.POOL_KEY)
 UNAVAILABLE, FULL, FILE_SERVER_DOWN = "PoolUnavailable", "PoolFull", "FileServerDown"
 RESTART_S = 30.0
 """How long a disk or a monitor may take to restart."""

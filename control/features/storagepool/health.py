@@ -12,7 +12,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
-from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.kinds.columns.storage import class_of
 from holdfast.api.objects import readiness
@@ -51,7 +50,7 @@ _OUTAGES = {
 
 def register(rules: HealthRules) -> None:
     """Add the rules."""
-    rules.add(pools.RESOURCE, diagnose, rank=ProblemRank.NODE, condition=None)
+    rules.add(replicated.POOLS, diagnose, rank=ProblemRank.NODE, condition=None)
     recovery_health.register(rules)
     rules.extend([claims.CLAIMS], _add_to_claim)
     rules.extend([snapshots.SNAPSHOTS], _add_to_snapshot)
@@ -62,7 +61,7 @@ def register(rules: HealthRules) -> None:
 
 def _outage(context: DiagnosisContext) -> HealthProblem | None:
     """Return what stops volumes, as their users may see it."""
-    entry = context.cluster.get(*pools.KEY)
+    entry = context.cluster.get(*replicated.POOL_KEY)
     if not entry:
         return None
     for problem in diagnose(context, entry).problems:

@@ -13,9 +13,11 @@ from holdfast.api import identity
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import disruption, faults, keys, pools
-from holdfast.api.features.storagepool.pools import PoolPhase, PoolSpace
+from holdfast.api.features.storagepool.pools import PoolPhase
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, owners
+from holdfast.api.objects.storage import replicated
+from holdfast.api.objects.storage.replicated import PoolSpace
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
     PoolUsageReply,
     StorageAssignment,
@@ -146,7 +148,9 @@ class PoolKeeper:
 
     async def run(self, uid: str) -> None:
         """Return when the pool with this UID is gone. Each round repeats any failed writes."""
-        while (entry := self._cache.get(*pools.KEY)) and entry.message.metadata.uid == uid:
+        while (
+            entry := self._cache.get(*replicated.POOL_KEY)
+        ) and entry.message.metadata.uid == uid:
             self.reports.expire(self._monotonic())
             if entry.message.status.data.space in (PoolSpace.NEARLY_FULL, PoolSpace.FULL):
                 self.meter.request(self.reports, usage.SHORTAGE_PAUSE_S, self._monotonic())
@@ -161,7 +165,7 @@ class PoolKeeper:
 
     async def list_deleted_volumes(self) -> None:
         """Bring the pool's annotation up to date. The next round repeats a failed write."""
-        entry = self._cache.get(*pools.KEY)
+        entry = self._cache.get(*replicated.POOL_KEY)
         if entry and (write := self.inventory.deleted.annotation_write(entry)):
             await self._commit([write])
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.storagepool.pools import RESOURCE, PoolDiskState, PoolPhase, PoolSpace
+from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
+from holdfast.api.objects.storage.replicated import POOLS, PoolSpace
 from holdfast.control.monitoring.state.samples import StateFamily, StateKind, labels, number, one_of
 
 if TYPE_CHECKING:
@@ -24,7 +25,7 @@ def _of_disks(name: str, text: str, read: Callable[[PoolDiskStatus], int]) -> St
 
 
 STORAGE_POOLS = StateKind(
-    RESOURCE,
+    POOLS,
     "holdfast_storagepool",
     "storagepool",
     (

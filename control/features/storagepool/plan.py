@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.storagepool import disks, pools
-from holdfast.api.objects.storage import claims
+from holdfast.api.features.storagepool import disks
+from holdfast.api.objects.storage import claims, replicated
 from holdfast.control.features.storagepool.health import outage_of
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.simulation.hooks import PlanHooks
@@ -19,8 +19,10 @@ if TYPE_CHECKING:
 
 
 def _remarks(context: DiagnosisContext, written: Collection[tuple[str, str, str]]) -> Iterator[str]:
-    if pools.KEY in written and (pool := context.get(*pools.KEY)):
-        yield from (f"storagepool/{pools.NAME}: {text}" for text in _effects(pool.message))
+    if replicated.POOL_KEY in written and (pool := context.get(*replicated.POOL_KEY)):
+        yield from (
+            f"storagepool/{replicated.POOL_NAME}: {text}" for text in _effects(pool.message)
+        )
     for key in written:
         claim = context.get(*key) if key[0] == claims.CLAIMS else None
         if claim and (outage := outage_of(context, claim.message)):

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
 from holdfast.api.features.backups import backups, restores
-from holdfast.api.features.storagepool import adoption, disruption, faults, pools
+from holdfast.api.features.storagepool import adoption, disruption, faults
 from holdfast.api.features.storagepool.faults import VolumeFault
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import conditions, readiness
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, replicated
 from holdfast.control.features.storagepool.diagnosis import POOL
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
@@ -35,7 +35,7 @@ _DECLARE_LOST = "holdfast storage disable --lost"
 def register(rules: HealthRules) -> None:
     """Add the rules."""
     for addition in (_add_rotation, _add_unknown_volumes, _add_loss):
-        rules.extend([pools.RESOURCE], addition)
+        rules.extend([replicated.POOLS], addition)
     rules.populators.append((_add_fault, faults.CONDITION))
     rules.extend([claims.CLAIMS], _explain_lost_claim)
 
@@ -143,7 +143,7 @@ def _add_fault(
     if not (fault := faults.fault_of(claim)):
         return
     cause, hint, steps = faults.message_of(claim), "", []
-    pool, successor = context.cluster.get(*pools.KEY), faults.successor_name(claim)
+    pool, successor = context.cluster.get(*replicated.POOL_KEY), faults.successor_name(claim)
     if snapshot := fault in faults.NEED_REPAIR and _repair_snapshot(context, claim):
         cause += f"; its next mount repairs it, once the snapshot {snapshot} is ready"
     elif fault == VolumeFault.DAMAGED:

@@ -11,7 +11,7 @@ import grpc
 from holdfast.api.csi.v1.csi_pb2 import ControllerModifyVolumeRequest, DeleteVolumeResponse
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import pools
-from holdfast.api.objects.storage import claims, deleted
+from holdfast.api.objects.storage import claims, deleted, replicated
 from holdfast.api.objects.storage.replicated import DRIVER
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
     PoolMeasurement,
@@ -72,11 +72,13 @@ class StorageService:
     async def lead(self, term: LeaderTerm) -> None:
         """Keep the pool whenever there is one, until cancelled."""
         while True:
-            await wait_until(self._cache, lambda: self._cache.get(*pools.KEY), pools.RESOURCE)
+            await wait_until(
+                self._cache, lambda: self._cache.get(*replicated.POOL_KEY), replicated.POOLS
+            )
             await preload(f"{__package__}.keeper")
             from holdfast.control.features.storagepool.keeper import PoolKeeper
 
-            if entry := self._cache.get(*pools.KEY):
+            if entry := self._cache.get(*replicated.POOL_KEY):
                 self._keeper = PoolKeeper(self._manager, term)
                 try:
                     await self._keeper.run(entry.message.metadata.uid)
@@ -127,7 +129,7 @@ class StorageService:
         return DeleteVolumeResponse()
 
     async def _report(self, report: StorageReport, identity: Identity) -> StorageAssignment:
-        name, entry = _node_of(identity), self._cache.get(*pools.KEY)
+        name, entry = _node_of(identity), self._cache.get(*replicated.POOL_KEY)
         node, current = (
             self._cache.get("nodes", "", name),
             entry.message.metadata.uid if entry else "",
@@ -140,14 +142,14 @@ class StorageService:
         return self._running().receive(name, report, entry.message)
 
     async def _key(self, request: VolumeKeyRequest, identity: Identity) -> VolumeKey:
-        name, entry = _node_of(identity), self._cache.get(*pools.KEY)
+        name, entry = _node_of(identity), self._cache.get(*replicated.POOL_KEY)
         if entry is None:
             raise ApiError(Reason.NOT_FOUND, "the cluster has no storage pool")
         return self._running().volume_key(name, request.volume_id, entry.message)
 
     async def _usage(self, request: PoolUsageRequest, identity: Identity) -> PoolUsageReply:
         authorize(identity, "list", claims.CLAIMS, namespace=request.namespace, view=self._cache)
-        if self._cache.get(*pools.KEY) is None:
+        if self._cache.get(*replicated.POOL_KEY) is None:
             raise ApiError(Reason.NOT_FOUND, "the cluster has no storage pool")
         return self._running().usage_of(request.namespace)
 

@@ -13,7 +13,6 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, deleted, matching, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolMeasurement, PoolVolumeUsage
@@ -84,7 +83,7 @@ def by_volume(view: ClusterView, used_bytes: Mapping[str, int]) -> list[PoolVolu
             row.snapshots += 1
             if snapshot := view.get(snapshots.SNAPSHOTS, row.namespace, content.snapshot_name):
                 row.claim = snapshots.read_snapshot(snapshot.message).claim
-    for pool in view.list(pools.RESOURCE):
+    for pool in view.list(replicated.POOLS):
         for record in deleted.listed_in(pool.message.metadata, is_node=False):
             if record.handle not in rows:  # It counts for no namespace, unless it has snapshots.
                 rows[record.handle].claim = f"{record.name} (deleted)"

@@ -11,9 +11,9 @@ import structlog
 from holdfast.api import identity
 from holdfast.api.errors import ApiError
 from holdfast.api.features.machines import machines
-from holdfast.api.features.storagepool import pools
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.features.upgrades.upgrades import RESOURCE, UpgradeAction
+from holdfast.api.objects.storage import replicated
 from holdfast.api.upgrades.v1.upgrades_pb2 import ClusterUpgrade
 from holdfast.control.features.upgrades import steps
 from holdfast.control.informer import subscribed
@@ -82,7 +82,7 @@ async def _take_step(manager: ControlManager, entry: CacheEntry[ClusterUpgrade],
         [each.message for each in cache.list("nodes")] if is_active else (),
         manager.clock(),
     )
-    pool = cache.get(*pools.KEY)
+    pool = cache.get(*replicated.POOL_KEY)
     # With thousands of machines, the decision takes longer than one slice of the event loop.
     step = await asyncio.to_thread(steps.next_step, upgrade, facts, pool.message if pool else None)
     if step.status == upgrade.status and not step.requests:

@@ -9,9 +9,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api.advice.recovery_steps import shell_line
-from holdfast.api.features.storagepool import pools
 from holdfast.api.kinds.columns.storage import node_of
-from holdfast.api.objects.storage import claims, deleted
+from holdfast.api.objects.storage import claims, deleted, replicated
 from holdfast.api.values.times import time_text
 from holdfast.control.controllers.persistentvolume import lifecycle
 from holdfast.control.features.volumes import deleted_volumes
@@ -90,6 +89,6 @@ def _records(context: DiagnosisContext, namespace: str) -> Iterator[DeletionReco
 def _holders(context: DiagnosisContext) -> list[CacheEntry]:
     entries: list[CacheEntry] = [
         *context.cluster.list("nodes"),
-        *context.cluster.list(pools.RESOURCE),
+        *context.cluster.list(replicated.POOLS),
     ]
     return [each for each in entries if deleted.ANNOTATION in each.message.metadata.annotations]

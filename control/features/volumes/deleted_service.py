@@ -12,8 +12,7 @@ import grpc
 from holdfast.api import identity
 from holdfast.api.client.deleted_volumes import SERVICE
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.storagepool import pools
-from holdfast.api.objects.storage import claims, deleted
+from holdfast.api.objects.storage import claims, deleted, replicated
 from holdfast.api.objects.storage.deleted import DeletionState, ReclaimOutcome
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
 from holdfast.control.access.authorization import authorize, decide
@@ -33,7 +32,7 @@ if TYPE_CHECKING:
 
 IDENTITY = identity.for_controller("deleted-volumes")
 LISTED_MAX = 5000
-_SHORT_POOL = (pools.PoolSpace.NEARLY_FULL, pools.PoolSpace.FULL)
+_SHORT_POOL = (replicated.PoolSpace.NEARLY_FULL, replicated.PoolSpace.FULL)
 _SLICE_ITEMS = 100
 """How many objects a search reads before it lets other work run."""
 
@@ -102,7 +101,7 @@ class DeletedVolumeService:
             if claims.is_builtin(volume.message):
                 is_short = (await self._usage_of(meta.namespace, meta.name)).no_room_if_deleted
             else:
-                pool = self._view.get(pools.RESOURCE, "", pools.NAME)
+                pool = self._view.get(replicated.POOLS, "", replicated.POOL_NAME)
                 is_short = pool is not None and pool.message.status.data.space in _SHORT_POOL
             outcome = ReclaimOutcome.NO_ROOM if is_short else outcome
         return wire.ClaimDeletionPreview(name=meta.name, volume_name=name, outcome=outcome)

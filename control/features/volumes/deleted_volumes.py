@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.storagepool import pools
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects.storage import claims, deleted, forgotten, matching, replicated
 from holdfast.api.objects.storage.deleted import DeletionRecord, DeletionState
@@ -48,7 +47,7 @@ def find_all(view: ClusterView, now: float) -> Iterator[DeletedVolumeEntry | Non
     """Yield all deleted volumes, and None wherever the caller may let other work run."""
     for entry in view.list(claims.VOLUMES):
         yield _leaving(view, entry, now)
-    for holder in (*view.list("nodes"), *view.list(pools.RESOURCE)):
+    for holder in (*view.list("nodes"), *view.list(replicated.POOLS)):
         yield from held_by(view, holder)
         yield None
 
@@ -66,7 +65,7 @@ def held_by(view: ClusterView, holder: CacheEntry) -> list[DeletedVolumeEntry]:
 
 def is_listed(view: ClusterView, handle: str) -> bool:
     """Return whether a Node or the StoragePool lists a deleted volume that has no object."""
-    holders: list[CacheEntry] = [*view.list("nodes"), *view.list(pools.RESOURCE)]
+    holders: list[CacheEntry] = [*view.list("nodes"), *view.list(replicated.POOLS)]
     return any(
         each.record.handle == handle
         for holder in holders

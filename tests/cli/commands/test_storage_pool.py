@@ -9,7 +9,8 @@ import pytest
 
 from holdfast.api.describe import layout
 from holdfast.api.errors import ApiError
-from holdfast.api.features.storagepool import describe, disks, pools, progress
+from holdfast.api.features.storagepool import describe, disks, progress
+from holdfast.api.objects.storage import replicated
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli.features.storagepool.changes import PoolChange
 from tests.features.storagepool.samples import GI, NODES, failed, healthy, store
@@ -106,7 +107,14 @@ async def test_a_rejected_disk_ends_the_wait(
         await change.enable(pool.spec.disks)
         assert "unchanged\nthe pool is degraded" in capsys.readouterr().out
         adding = asyncio.create_task(change.edit(lambda p: disks.add(p, _given("n1=/dev/sdc"))))
-        while len((stored := await server.client.get(pools.RESOURCE, pools.NAME)).spec.disks) < 4:
+        while (
+            len(
+                (
+                    stored := await server.client.get(replicated.POOLS, replicated.POOL_NAME)
+                ).spec.disks
+            )
+            < 4
+        ):
             assert not adding.done()
         pool.status.disks.add(disk=stored.spec.disks[3], state="Rejected", message="it has ext4")
         await store(server.world, pool)

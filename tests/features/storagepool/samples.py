@@ -22,7 +22,7 @@ GI = 1 << 30
 
 def healthy(nodes: Sequence[str] = NODES, **data: Any) -> StoragePool:
     """Return a pool with a device of 10Gi on each node."""
-    pool = StoragePool(metadata={"name": pools.NAME}, spec={"reservePercent": 15})
+    pool = StoragePool(metadata={"name": replicated.POOL_NAME}, spec={"reservePercent": 15})
     status = pool.status
     status.phase, status.initialized = "Healthy", True
     usual = {"usedBytes": GI, "availableBytes": 7 * GI, "space": "Enough"}
@@ -68,10 +68,12 @@ async def add_nodes(world: Any, names: Sequence[str] = NODES) -> None:
 
 async def store(world: Any, pool: StoragePool) -> None:
     """Write the pool's status. The first call also creates the pool and its nodes."""
-    if not world.cache.get(*pools.KEY):
+    if not world.cache.get(*replicated.POOL_KEY):
         await add_nodes(world, [disk.node for disk in pool.spec.disks])
-        await send(world, Intent(IntentVerb.CREATE, *pools.KEY, StoragePool(spec=pool.spec)))
-    entry, new = world.cache.get(*pools.KEY), StoragePool(status=pool.status)
+        await send(
+            world, Intent(IntentVerb.CREATE, *replicated.POOL_KEY, StoragePool(spec=pool.spec))
+        )
+    entry, new = world.cache.get(*replicated.POOL_KEY), StoragePool(status=pool.status)
     new.status.observedGeneration = entry.message.metadata.generation
     await send(world, Intent.update_of(entry, new, "status"))
 

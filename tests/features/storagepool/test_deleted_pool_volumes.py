@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.storagepool import pools
-from holdfast.api.objects.storage import claims, deleted
+from holdfast.api.objects.storage import claims, deleted, replicated
 from holdfast.api.objects.storage.deleted import DeletionRecord
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolInventory, StorageReport
 from holdfast.control.features.storagepool import deleted_volumes
@@ -65,14 +64,14 @@ async def test_one_is_erased_at_a_time_and_its_space_is_awaited():
 
 async def test_a_list_from_a_backup_erases_nothing_and_keeps_the_pool():
     world, records = await world_with(healthy()), PoolDeletionList()
-    await send(world, list_of(OLD).annotation_write(world.cache.get(*pools.KEY)))
-    assert records.annotation_write(world.cache.get(*pools.KEY)) is None
+    await send(world, list_of(OLD).annotation_write(world.cache.get(*replicated.POOL_KEY)))
+    assert records.annotation_write(world.cache.get(*replicated.POOL_KEY)) is None
     assert records.next_erasure(world.cache, "Full", OLD.expires_at) is None
     with pytest.raises(ApiError, match="holds 1 deleted volume"):
-        await world.delete(pools.RESOURCE, pools.NAME)
+        await world.delete(replicated.POOLS, replicated.POOL_NAME)
     records.end_inventory("")
-    await send(world, records.annotation_write(world.cache.get(*pools.KEY)))
-    await world.delete(pools.RESOURCE, pools.NAME)
+    await send(world, records.annotation_write(world.cache.get(*replicated.POOL_KEY)))
+    await world.delete(replicated.POOLS, replicated.POOL_NAME)
 
 
 def test_an_inventory_does_not_undo_what_happened_after_its_request():

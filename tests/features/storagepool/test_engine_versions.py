@@ -6,7 +6,8 @@ import base64
 
 import pytest
 
-from holdfast.api.features.storagepool import keys, pools
+from holdfast.api.features.storagepool import keys
+from holdfast.api.objects.storage import replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageReport
 from holdfast.control.features.storagepool.diagnosis import diagnose
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
@@ -32,7 +33,9 @@ async def test_only_a_release_that_cannot_work_is_an_alert(installed, running, e
         versions = (installed, running) if node.name == "n4" else ("17.2.1", "17.2.1")
         node.installedVersion, node.runningVersion = versions
     world = await world_with(pool)
-    found = diagnose(DiagnosisContext(world.cache, world.now), world.cache.get(*pools.KEY))
+    found = diagnose(
+        DiagnosisContext(world.cache, world.now), world.cache.get(*replicated.POOL_KEY)
+    )
     assert [(problem.reason, problem.is_quiet) for problem in found.lasting()] == expected
 
 

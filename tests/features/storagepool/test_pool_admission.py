@@ -7,9 +7,10 @@ import pytest
 from holdfast.api.core.v1.core_pb2 import Node, Secret
 from holdfast.api.errors import ApiError
 from holdfast.api.features.storagepool import pools
-from holdfast.api.features.storagepool.pools import NAME, RESOURCE
 from holdfast.api.identity import Identity, for_node
 from holdfast.api.objects.node_network import NAT_ADDRESS
+from holdfast.api.objects.storage import replicated
+from holdfast.api.objects.storage.replicated import POOL_NAME, POOLS
 from holdfast.control.registry import Intent, IntentVerb
 from tests.features.storagepool.samples import (
     LEADER,
@@ -39,34 +40,34 @@ from tests.support.world import ADMIN
 )
 async def test_a_disk_that_cannot_work_is_refused(fields: dict[str, str], error: str) -> None:
     world = await world_with(healthy((*NODES, "n4")))
-    await world.change(RESOURCE, NAME, lambda pool: pool.spec.disks.pop())
+    await world.change(POOLS, POOL_NAME, lambda pool: pool.spec.disks.pop())
     await world.node("old")
     hidden = Node(metadata={"annotations": {NAT_ADDRESS: "192.0.2.1"}})
     await send(world, Intent(IntentVerb.CREATE, "nodes", "", "hidden", hidden))
     await add_nodes(world, ["hidden"])
     disk = {"name": "new", "node": "n1", "size": "2Gi"} | fields
     with pytest.raises(ApiError, match=error):
-        await world.change(RESOURCE, NAME, lambda pool: pool.spec.disks.add(**disk))
+        await world.change(POOLS, POOL_NAME, lambda pool: pool.spec.disks.add(**disk))
 
 
 async def test_the_pool_keeps_three_nodes_its_status_and_its_volumes() -> None:
     await add_volume(world := await world_with(healthy()), "data")
     with pytest.raises(ApiError, match="at least 3 nodes"):
-        await world.change(RESOURCE, NAME, lambda pool: pool.spec.disks.pop())
+        await world.change(POOLS, POOL_NAME, lambda pool: pool.spec.disks.pop())
     with pytest.raises(ApiError, match="only Holdfast"):
-        await world.change(RESOURCE, NAME, lambda pool: pool.status.disks.pop(), "status")
+        await world.change(POOLS, POOL_NAME, lambda pool: pool.status.disks.pop(), "status")
     with pytest.raises(ApiError, match="still holds 1 PersistentVolume"):
-        await world.delete(RESOURCE, NAME)
+        await world.delete(POOLS, POOL_NAME)
 
 
 async def test_the_secret_stays_as_long_as_the_pool() -> None:
-    world, key = await world_with(healthy()), ("secrets", "kube-system", pools.SECRET)
+    world, key = await world_with(healthy()), ("secrets", "kube-system", replicated.POOL_SECRET)
     await send(world, Intent(IntentVerb.CREATE, *key, Secret(data={"root": b"1"})))
     deletion = Intent(IntentVerb.DELETE, *key)
     for intent in (Intent(IntentVerb.UPDATE, *key, Secret(data={"root": b"2"})), deletion):
         with pytest.raises(ApiError, match="keys of the storage pool"):
             await world.do(intent)
-    await world.delete(RESOURCE, NAME)
+    await world.delete(POOLS, POOL_NAME)
     await world.do(deletion)
 
 
@@ -95,4 +96,4 @@ async def test_a_member_is_deleted_only_if_it_is_drained_or_down() -> None:
         await world.delete("nodes", "n1")
     await world.ready("n1", "Unknown")
     await world.delete("nodes", "n1")
-    await world.change(RESOURCE, NAME, lambda pool: setattr(pool.spec, "reservePercent", 8))
+    await world.change(POOLS, POOL_NAME, lambda pool: setattr(pool.spec, "reservePercent", 8))

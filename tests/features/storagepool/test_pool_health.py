@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api import codec
-from holdfast.api.features.storagepool import pools
-from holdfast.api.objects.storage import claims
+from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.storagepools.v1.storagepools_pb2 import StoragePool
 from holdfast.control.features.storagepool.metrics import STORAGE_POOLS
 from holdfast.control.monitoring.state.samples import lines
@@ -30,7 +29,7 @@ from tests.support.plans import creation, plan
 from tests.support.survey import SurveyLab
 from tests.support.world import World
 
-POOL = "/".join(pools.KEY)
+POOL = "/".join(replicated.POOL_KEY)
 
 
 def _with(part: str, phase: str = "Degraded", **fields: object) -> StoragePool:
@@ -138,7 +137,7 @@ async def test_a_claim_without_a_pool_says_how_to_get_one() -> None:
 
 async def test_a_plan_names_the_disks_that_would_be_formatted() -> None:
     await add_nodes(world := await World().boot())
-    write = creation(pools.RESOURCE, codec.to_json(healthy()))
+    write = creation(replicated.POOLS, codec.to_json(healthy()))
     write.create.namespace = ""
     reply = await plan(world, write)
     assert "formatted, unless they hold anything: disk-1 (/dev/sdb on n1)" in str(reply)

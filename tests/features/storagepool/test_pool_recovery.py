@@ -8,8 +8,8 @@ from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import restores
 from holdfast.api.features.storagepool import faults, keys, pools
-from holdfast.api.features.storagepool.pools import NAME, RESOURCE
 from holdfast.api.objects.storage import claims, csi, replicated
+from holdfast.api.objects.storage.replicated import POOL_NAME, POOLS
 from holdfast.api.rpc.v1.storage_reports_pb2 import (
     MountResult,
     PoolInventory,
@@ -61,7 +61,7 @@ async def attach(world):
     return keys.attachment_user(DATA, world.get(csi.ATTACHMENTS, name).metadata.uid)
 
 
-def problems(world, key=pools.KEY):
+def problems(world, key=replicated.POOL_KEY):
     context = DiagnosisContext(world.cache, world.now)
     return context.rules.examine(context, world.cache.get(*key)).lasting()
 
@@ -88,7 +88,7 @@ async def test_a_damaged_volume_is_neither_mounted_nor_repaired_without_a_snapsh
     await commit(world, mounts.writes(world.cache, "n1", result, world.now))
     request = {faults.REPAIR_AFTER: "absent"}
     await world.change(claims.CLAIMS, DATA, lambda each: each.metadata.annotations.update(request))
-    key = keeper.volume_key("n1", DATA, world.get(RESOURCE, NAME))
+    key = keeper.volume_key("n1", DATA, world.get(POOLS, POOL_NAME))
     assert (key.damage, key.repair) == ("bad", "")
     (problem,) = problems(world, CLAIM)
     assert problem.steps[0].commands == (f"holdfast storage repair {DATA} -n default",)
@@ -138,12 +138,12 @@ async def test_a_working_pool_is_kept_while_it_may_hold_unknown_volumes(fields):
     (pool := healthy()).status.MergeFrom(type(pool.status)(**fields))
     await declare_lost(world := await world_with(pool))
     with pytest.raises(ApiError, match="does not know"):
-        await world.delete(RESOURCE, NAME)
+        await world.delete(POOLS, POOL_NAME)
 
 
 async def declare_lost(world):
-    marks = {pools.DECLARED_LOST: world.get(RESOURCE, NAME).metadata.uid}
-    await world.change(RESOURCE, NAME, lambda pool: pool.metadata.annotations.update(marks))
+    marks = {pools.DECLARED_LOST: world.get(POOLS, POOL_NAME).metadata.uid}
+    await world.change(POOLS, POOL_NAME, lambda pool: pool.metadata.annotations.update(marks))
 
 
 @pytest.mark.parametrize(
@@ -158,9 +158,9 @@ async def test_giving_up_is_proposed_only_when_no_copy_is_left(nodes, state, era
 async def test_a_claim_outlives_its_pool_and_gets_only_a_filled_volume():
     await attach(world := await world_with(failed(*NODES, state="Lost")))
     with pytest.raises(ApiError, match="--lost"):
-        await world.delete(RESOURCE, NAME)
+        await world.delete(POOLS, POOL_NAME)
     await declare_lost(world)
-    await world.delete(RESOURCE, NAME)
+    await world.delete(POOLS, POOL_NAME)
     for _ in range(3):
         await commit(world, loss.abandonment(world.cache, world.now))
     assert not world.cache.count(claims.VOLUMES)
@@ -185,7 +185,7 @@ async def test_a_claim_outlives_its_pool_and_gets_only_a_filled_volume():
 
 
 async def rotate_once(world, reports=None):
-    pool, state = world.get(RESOURCE, NAME), assignments.key_state(world.cache)
+    pool, state = world.get(POOLS, POOL_NAME), assignments.key_state(world.cache)
     reports = reports or reporting((*NODES, "n4"), keys=keys.without_secrets(state))
     step = rotation.next_step(world.cache, pool, reports, lambda: b"new")
     await commit(world, rotation.secret_writes(world.cache, pool, step.state))
@@ -194,14 +194,14 @@ async def rotate_once(world, reports=None):
 
 async def test_a_rotation_switches_one_node_at_a_time():
     world, keeper = await leader_of("original")
-    await world.change(RESOURCE, NAME, lambda pool: setattr(pool.spec, "keyGeneration", 1))
+    await world.change(POOLS, POOL_NAME, lambda pool: setattr(pool.spec, "keyGeneration", 1))
     assert "upgraded" in (await rotate_once(world, reporting((*NODES, "n4"), keys=None))).wait
     for count in range(5):
         state = (await rotate_once(world)).state
         assert keys.progress(state) == (0, 1, count)
         for behind in ({}, {"keys": state, "keys_applied": False}):
             assert (await rotate_once(world, reporting((*NODES, "n4"), **behind))).state == state
-    assignment = keeper.receive("n4", StorageReport(), world.get(RESOURCE, NAME))
+    assignment = keeper.receive("n4", StorageReport(), world.get(POOLS, POOL_NAME))
     assert not (assignment.keys.root or assignment.keys.next_root)
     assert [*assignment.disk_keys.values()] == [keys.derive(b"new", "")]
     await store(world, failed("n1"))
@@ -216,7 +216,7 @@ async def test_a_rotation_switches_one_node_at_a_time():
 @pytest.mark.parametrize(("running", "cipher"), [("19.2.6", "aes256k"), ("19.2.3", "aes")])
 async def test_a_rotation_takes_the_cipher_that_all_servers_run(running, cipher):
     world, _ = await leader_of("original")
-    await world.change(RESOURCE, NAME, lambda pool: setattr(pool.spec, "keyGeneration", 1))
+    await world.change(POOLS, POOL_NAME, lambda pool: setattr(pool.spec, "keyGeneration", 1))
     versions = {"installed_version": "19.2.6", "running_version": running, "has_aes256k": True}
     reports = reporting((*NODES, "n4"), keys={}, keys_applied=True, **versions)
     next_root = (await rotate_once(world, reports)).state.next_root

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolMeasurement, StorageReport
@@ -101,7 +100,7 @@ async def test_usage_is_attributed_and_shown_only_to_those_who_may_list_claims()
     for is_allowed in (True, False):
         context = DiagnosisContext(world.cache, world.now, lambda *_, answer=is_allowed: answer)
         context.live = [measured]
-        (problem,) = diagnosis.diagnose(context, world.cache.get(*pools.KEY)).problems
+        (problem,) = diagnosis.diagnose(context, world.cache.get(*replicated.POOL_KEY)).problems
         assert ("the namespace default uses the most, 2.0Gi" in problem) == is_allowed
 
 

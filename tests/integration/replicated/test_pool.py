@@ -19,6 +19,7 @@ import pytest
 from holdfast.api.features.storagepool import pools
 from holdfast.api.features.storagepool.pools import PoolPhase
 from holdfast.api.local import storage_files
+from holdfast.api.objects.storage import replicated
 from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.storaged.pool import devices
 from tests.integration.node.devices import device  # noqa: F401
@@ -177,7 +178,7 @@ def a_full_pool_is_explained(lab):
     wait_for_explanations(lab, "is full", "holdfast storage reserve 45")
     eventually(lambda: "it is full" in lab.attempt(HOLDFAST, "why", "-A").stdout, "it is listed")
     lab.holdfast("storage", "reserve", str(pools.RESERVE_PERCENT_DEFAULT))
-    eventually(lambda: status(lab)["data"]["space"] == pools.PoolSpace.ENOUGH, "there is room")
+    eventually(lambda: status(lab)["data"]["space"] == replicated.PoolSpace.ENOUGH, "there is room")
     lab.run("rbd", *admin, "remove", "block/fill", timeout_s=WAIT_S)
 
 
@@ -186,7 +187,7 @@ def wait_for_explanations(lab, *phrases):
         output = " ".join(lab.attempt(HOLDFAST, *command).stdout.split())
         return all(phrase in output for phrase in phrases)
 
-    for command in ("storage status", f"why storagepool/{pools.NAME}", "check"):
+    for command in ("storage status", f"why storagepool/{replicated.POOL_NAME}", "check"):
         eventually(partial(explains, *command.split()), f"`{command}` says {phrases}")
 
 

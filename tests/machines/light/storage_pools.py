@@ -43,7 +43,7 @@ def enable(lab: Cluster, disk_size: str = DISK_SIZE) -> None:
     pool = {
         "apiVersion": "holdfast.dev/v1",
         "kind": "StoragePool",
-        "metadata": {"name": pools.NAME},
+        "metadata": {"name": replicated.POOL_NAME},
         "spec": {"disks": disks},
     }
     lab.apply(pool)
@@ -53,7 +53,7 @@ def enable(lab: Cluster, disk_size: str = DISK_SIZE) -> None:
 
 def status(lab: Cluster) -> Any:
     """Return the status of the pool, as JSON data."""
-    pool = lab.get(pools.RESOURCE, pools.NAME)
+    pool = lab.get(replicated.POOLS, replicated.POOL_NAME)
     return pool.get("status", {})
 
 

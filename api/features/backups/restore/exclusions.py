@@ -26,7 +26,6 @@ from holdfast.api.features.backups.restore.objects import (
 from holdfast.api.features.federation import placements
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.images import images
-from holdfast.api.features.storagepool import pools
 from holdfast.api.objects import configuration, dns_service, readiness
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.storage import claims, deleted, replicated
@@ -53,7 +52,7 @@ _BY_RESOURCE = {
     "certificatesigningrequests.certificates.k8s.io": OLD_CLUSTER,
     "servicecidrs.networking.k8s.io": OLD_CLUSTER,
     standbys.RESOURCE: OLD_CLUSTER,
-    pools.RESOURCE: STORAGE_POOL,
+    replicated.POOLS: STORAGE_POOL,
     "ipaddresses.networking.k8s.io": GENERATED,
     "leases.coordination.k8s.io": GENERATED,
     "controllerrevisions.apps": GENERATED,
@@ -90,8 +89,8 @@ _BUILT_IN = (
     BulkKey("configmaps", "kube-public", "cluster-info"),
 )
 _OF_POOL = (
-    BulkKey("secrets", "kube-system", pools.SECRET),
-    BulkKey("secrets", "kube-system", pools.ROTATION_SECRET),
+    BulkKey("secrets", "kube-system", replicated.POOL_SECRET),
+    BulkKey("secrets", "kube-system", replicated.ROTATION_SECRET),
     BulkKey("csidrivers.storage.k8s.io", "", replicated.DRIVER),
 )
 _LOCAL_SECRET_TYPES = ("bootstrap.kubernetes.io/token", standbys.STASH_TYPE, deleted.VARIABLES_TYPE)

@@ -25,11 +25,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
-from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MovePhase, MoveStep
 from holdfast.api.objects import conditions, eviction, readiness
-from holdfast.api.objects.storage import claims, size_limits
+from holdfast.api.objects.storage import claims, replicated, size_limits
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
@@ -92,7 +91,7 @@ class VolumeMoveController:
             eviction.RESOURCE: self._moves_in_namespace,
             claims.VOLUMES: self._volume_changed,
             "nodes": self._node_changed,
-            pools.RESOURCE: lambda _view, _update: self._all_active(),
+            replicated.POOLS: lambda _view, _update: self._all_active(),
             backups.BACKUPS: lambda _view, _update: self._all_active(),
         }
 

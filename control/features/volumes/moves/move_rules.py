@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.backups import backups, restores
 from holdfast.api.features.backups.backups import BackupHookState
-from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import conditions, owners, readiness
@@ -159,11 +158,13 @@ def class_problem(view: ClusterView, move: VolumeMove, group: MoveGroup) -> str:
 
 def _space_problem(view: ClusterView, move: VolumeMove) -> str:
     """Return why the pool has no room for the data, or "". A full pool stops all its writers."""
-    if (pool := view.get(*pools.KEY)) is None:
+    if (pool := view.get(*replicated.POOL_KEY)) is None:
         return ""
     data, status = pool.message.status.data, move.status
     needed_bytes = 0 if status.passes else status.totalBytes - status.sentBytes
-    if data.space == pools.PoolSpace.FULL or (data.space and needed_bytes > data.availableBytes):
+    if data.space == replicated.PoolSpace.FULL or (
+        data.space and needed_bytes > data.availableBytes
+    ):
         return "the storage pool has no room for the data: see `holdfast storage status`"
     return ""
 

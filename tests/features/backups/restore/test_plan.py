@@ -13,7 +13,6 @@ from holdfast.api.features.backups.restore.objects import (
 )
 from holdfast.api.features.backups.restore.plan import RestoreAction
 from holdfast.api.features.federation import placements
-from holdfast.api.features.storagepool import pools
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects import template_namespaces
 from holdfast.api.objects.storage import claims, replicated
@@ -266,8 +265,8 @@ def test_ephemeral_claims_get_the_new_storage_class(resource, path):
 
 def test_a_storage_pool_is_not_restored_but_the_users_own_class_is():
     objects = (
-        saved(pools.RESOURCE, pools.NAME, "")
-        | saved("secrets", pools.SECRET, "kube-system")
+        saved(replicated.POOLS, replicated.POOL_NAME, "")
+        | saved("secrets", replicated.POOL_SECRET, "kube-system")
         | saved("csidrivers.storage.k8s.io", replicated.DRIVER, "")
         | saved(snapshots.CLASSES, replicated.CLASS, "", driver=replicated.DRIVER)
         | saved(claims.CLASSES, replicated.CLASS, "", provisioner=replicated.DRIVER)
