@@ -69,7 +69,6 @@ DEPENDENCIES = {
     "rotation": ("gateway",),
     "storagepool": ("backups", "machines", "network", "volumes"),
     "upgrades": ("backups", "machines", "storagepool"),
-    "volumes": ("backups",),
 }
 """The other features that each feature imports. A test compares this with the source."""
 

@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -98,6 +98,15 @@ class DisruptionSource(NamedTuple):
     """Says whether an object may be disrupting pods, so that its next change concerns budgets."""
 
 
+class VolumeUser(NamedTuple):
+    """A kind whose objects read or fill volumes, which must not move meanwhile."""
+
+    obstacle: Callable[[ClusterView, str, Container[str], Iterable[Pod]], str]
+    """Given a namespace, the names of claims and their pods, returns what a move awaits, or ""."""
+    is_restoring: Callable[[PersistentVolumeClaim], bool]
+    """Says whether a claim still needs data from such an object."""
+
+
 class SnapshotLookup(Protocol):
     """Finds the snapshots from which the volume controllers fill new volumes."""
 
@@ -122,6 +131,7 @@ class ControllerRegistry:
     def __init__(self) -> None:
         self.registrations: list[ControllerRegistration] = []
         self.disruptions: dict[str, DisruptionSource] = {}  # by resource
+        self.volume_users: dict[str, VolumeUser] = {}  # by resource
 
     def add(self, *registrations: ControllerRegistration) -> None:
         """Run these controllers beside the core's."""

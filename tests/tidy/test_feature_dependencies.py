@@ -6,7 +6,6 @@ from holdfast.api.feature_table import DEPENDENCIES, FEATURES
 from tests.tidy.source import imports, product
 
 MUTUAL = {
-    ("backups", "volumes"),
     ("machines", "storagepool"),
 }
 """Do not add to these. Give one feature a registry, to which the other adds itself."""

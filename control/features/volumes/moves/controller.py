@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.api.features.backups import backups
 from holdfast.api.features.volumes import moves
 from holdfast.api.features.volumes.moves import MovePhase, MoveStep
 from holdfast.api.objects import conditions, eviction, readiness
@@ -39,6 +38,7 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
 )
+from holdfast.control.controllers.registration import registered
 from holdfast.control.features.volumes.moves import conversions, move_rules
 from holdfast.control.features.volumes.moves.move_rules import MoveGroup, UnmovableError
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -92,7 +92,7 @@ class VolumeMoveController:
             claims.VOLUMES: self._volume_changed,
             "nodes": self._node_changed,
             replicated.POOLS: lambda _view, _update: self._all_active(),
-            backups.BACKUPS: lambda _view, _update: self._all_active(),
+            **dict.fromkeys(registered().volume_users, lambda _view, _update: self._all_active()),
         }
 
     def add_report(self, move_uid: str, report: StepReport) -> None:
@@ -389,7 +389,7 @@ class _MoveReconcile:
     def _stop_obstacle(self, group: MoveGroup) -> str:
         """Return why the pods cannot all be evicted now, or ""."""
         namespace = self._move.metadata.namespace
-        for find_obstacle in (move_rules.copy_obstacle, move_rules.backup_obstacle):
+        for find_obstacle in (move_rules.copy_obstacle, move_rules.user_obstacle):
             if obstacle := find_obstacle(self._view, namespace, group):
                 return obstacle
         for name in filter(None, (self._status.sourceNode, self._status.targetNode)):

@@ -10,8 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.backups import backups, restores
-from holdfast.api.features.backups.backups import BackupHookState
 from holdfast.api.features.volumes import moves, snapshots
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import conditions, owners, readiness
@@ -19,6 +17,7 @@ from holdfast.api.objects.storage import claims, colocation, csi, directories, r
 from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.control.cache.indexes import CLAIM
 from holdfast.control.controllers.persistentvolume import data_sources, local_provisioner
+from holdfast.control.controllers.registration import registered
 from holdfast.control.features.volumes import readers
 
 if TYPE_CHECKING:
@@ -114,7 +113,8 @@ def _movable_volume(view: ClusterView, namespace: str, name: str) -> CacheEntry:
     if replicated.is_replicated(volume):
         if claims.needs_driver(claim):
             raise UnmovableError(f'claim "{name}" is a block device, which no directory can hold')
-        if claims.is_expanding(claim) or restores.is_incomplete(claim):
+        users = registered().volume_users.values()
+        if claims.is_expanding(claim) or any(user.is_restoring(claim) for user in users):
             raise UnmovableError(f'claim "{name}" is being expanded or restored')
         return entry
     has_own_directory = volume.spec.persistentVolumeSource.local.path == entry.key.name
@@ -251,21 +251,9 @@ def copy_obstacle(view: ClusterView, namespace: str, group: MoveGroup) -> str:
     return ""
 
 
-def backup_obstacle(view: ClusterView, namespace: str, group: MoveGroup) -> str:
-    """Return what a backup still needs from the volumes or their pods, or "".
-
-    The backup is not named, because the users of a namespace may not be allowed to see it.
-    """
-    pods = {pod.metadata.name for pod in group.pods}
-    for entry in view.by_index(backups.BACKUPS, backups.BY_WORK, backups.UNFINISHED):
-        spec, status = entry.message.spec, entry.message.status
-        for volume in status.volumes:
-            is_moving = volume.namespace == namespace and volume.claim in group.volumes
-            if is_moving and not volume.snapshot:
-                return f'waiting for a backup of claim "{volume.claim}"'
-        local = {h.name for h in spec.hooks if backups.hook_namespace(spec, h) == namespace}
-        for hook in status.hooks:
-            is_owed = hook.name in local and hook.state != BackupHookState.FINISHED
-            if is_owed and (targets := pods.intersection(hook.pods)):
-                return f'waiting for the after command of a backup in pod "{min(targets)}"'
+def user_obstacle(view: ClusterView, namespace: str, group: MoveGroup) -> str:
+    """Return what a `VolumeUser`, such as a backup, needs from the volumes or their pods, or ""."""
+    for user in registered().volume_users.values():
+        if obstacle := user.obstacle(view, namespace, group.volumes, group.pods):
+            return obstacle
     return ""
