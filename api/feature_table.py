@@ -67,7 +67,7 @@ DEPENDENCIES = {
     "rewinds": ("machines",),
     "rollouts": ("objectives",),
     "rotation": ("gateway",),
-    "storagepool": ("backups", "machines", "network", "volumes"),
+    "storagepool": ("backups", "network", "volumes"),
     "upgrades": ("backups", "machines", "storagepool"),
 }
 """The other features that each feature imports. A test compares this with the source."""

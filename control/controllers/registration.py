@@ -132,6 +132,8 @@ class ControllerRegistry:
         self.registrations: list[ControllerRegistration] = []
         self.disruptions: dict[str, DisruptionSource] = {}  # by resource
         self.volume_users: dict[str, VolumeUser] = {}  # by resource
+        self.reboots: list[Callable[[ClusterView, str], bool]] = []
+        """Each returns whether the named machine is in a reboot, from its drain to its recovery."""
 
     def add(self, *registrations: ControllerRegistration) -> None:
         """Run these controllers beside the core's."""

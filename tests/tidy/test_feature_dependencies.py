@@ -5,9 +5,7 @@ import re
 from holdfast.api.feature_table import DEPENDENCIES, FEATURES
 from tests.tidy.source import imports, product
 
-MUTUAL = {
-    ("machines", "storagepool"),
-}
+MUTUAL = set()
 """Do not add to these. Give one feature a registry, to which the other adds itself."""
 
 

@@ -56,6 +56,7 @@ def register(rules: HealthRules) -> None:
     rules.add(machines.WINDOWS, diagnose_window, rank=None, condition=None)
     rules.extend(["nodes"], _list_added_conditions)
     rules.maintenance.append(_is_in_maintenance)
+    rules.rebootable.append(_is_rebootable)
     rules.preconditions.append(member_health.preconditions)
     rules.cluster_rules += (
         member_health.diagnose_members,
@@ -67,6 +68,13 @@ def register(rules: HealthRules) -> None:
 def _is_in_maintenance(context: DiagnosisContext, name: str) -> bool:
     entry = context.cluster.get(machines.RESOURCE, "", name)
     return entry is not None and machines.in_maintenance(entry.message, context.now)
+
+
+def _is_rebootable(context: DiagnosisContext, name: str) -> bool:
+    if (entry := context.cluster.get(machines.RESOURCE, "", name)) is None:
+        return False
+    machine: Machine = entry.message
+    return machine.status.managed and not machines.has_open_reboot(machine)
 
 
 def _list_added_conditions(

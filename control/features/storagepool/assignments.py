@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.features.machines import machines
 from holdfast.api.features.storagepool import disruption, keys
 from holdfast.api.features.storagepool.pools import PoolDiskState, PoolPhase
 from holdfast.api.features.volumes import snapshots
@@ -18,6 +17,7 @@ from holdfast.api.objects.storage.replicated import PoolSpace
 from holdfast.api.rpc.v1.storage_reports_pb2 import PoolKeyState, StorageAssignment
 from holdfast.api.values import node_addresses
 from holdfast.control.cache.indexes import CLAIM
+from holdfast.control.controllers.registration import registered
 
 if TYPE_CHECKING:
     from holdfast.api.storage.v1.storage_pb2 import VolumeAttachment
@@ -144,8 +144,7 @@ def growing_disk(view: ClusterView, pool: StoragePool, now: float) -> str:
     if any(abs(now - item.stateTime.seconds) < GROWTH_PAUSE_S for item in pool.status.disks):
         return ""
     names = disruption.members(pool)
-    found = (view.get(machines.RESOURCE, "", name) for name in names)
-    if any(entry and machines.is_rebooting(entry.message) for entry in found):
+    if any(is_rebooting(view, name) for is_rebooting in registered().reboots for name in names):
         return ""
     nodes = (node.message for name in names if (node := view.get("nodes", "", name)))
     return "" if disruption.stop_obstacle(pool, first.disk.node, nodes) else first.uid

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.advice.recovery_steps import RecoveryStep, shell_line
-from holdfast.api.features.machines import machines
 from holdfast.api.features.storagepool import describe, disruption, releases
 from holdfast.api.features.storagepool.releases import release_of
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
@@ -65,8 +64,7 @@ def _report_outdated(
     idle = [
         node.name
         for node in nodes
-        if (entry := context.cluster.get(machines.RESOURCE, "", node.name))
-        if entry.message.status.managed and not machines.has_open_reboot(entry.message)
+        if any(applies(context, node.name) for applies in context.rules.rebootable)
     ]
     text = "reboot once the packages' upgrade has finished"
     diagnosis.report(

@@ -95,6 +95,8 @@ class HealthRules:
         """Their problems are listed for the callers who may list nodes."""
         self.maintenance: list[Callable[[DiagnosisContext, str], bool]] = []
         """Each returns whether the named machine is drained or down as planned, and not overdue."""
+        self.rebootable: list[Callable[[DiagnosisContext, str], bool]] = []
+        """Each returns whether `holdfast reboot` can begin a new reboot of the named machine."""
         self.preconditions: list[Callable[[DiagnosisContext], Iterable[Precondition]]] = []
         """Each returns some preconditions of steps that hold."""
         self.stand_ins: dict[Key, Callable[[DiagnosisContext], HealthProblem | None]] = {}
