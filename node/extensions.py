@@ -34,7 +34,10 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class AgentParts:
-    """What one real agent offers to the features, and, in the last fields, what they add."""
+    """The components of a real node agent, which each `NodeHooks.on_agent` hook receives.
+
+    A feature uses the fields up to `credentials_dir`, and extends the agent through the later ones.
+    """
 
     deps: NodeDependencies
     settings: AgentSettings

@@ -52,8 +52,9 @@ def parse_source(text: str) -> ip_families.IpRange | None:
 def has_private_node_ports(service: Service) -> bool:
     """Return whether a Service is the gateway's, and has its node ports only for the cluster.
 
-    They would publish its sites on every address of every node. Only a provider's load balancer
-    that is a proxy needs them, because it does not send its own address on.
+    Open node ports would publish the gateway's sites on every address of every node. They are open
+    only if a provider's load balancer is a proxy, which connects to the node ports instead of
+    forwarding packets that are addressed to the load balancer.
     """
     ingress = service.status.loadBalancer.ingress
     is_proxied = any(item.ipMode == "Proxy" or not item.ip for item in ingress)

@@ -63,7 +63,11 @@ class BlobStore:
         return self._namespace(namespace).metadata.uid
 
     def transfer(self, namespace: str) -> contextlib.AbstractContextManager[None]:
-        """Count a user's request, which holds a few megabytes."""
+        """Return a context that counts a user's request against the limits on transfers.
+
+        Entering it raises ApiError if the namespace or the control node has reached its limit. The
+        limits bound memory, because each request holds a few megabytes.
+        """
         return self._transfers.hold(namespace)
 
     async def wait_for_place(self, namespace: str) -> None:

@@ -65,7 +65,10 @@ class ClusterUpgradeStrategy(Strategy):
 
 
 def _require_control_nodes_on(name: str, context: RequestContext) -> None:
-    """One may have been switched back by hand, and a request to finish cannot be withdrawn."""
+    """Raise ApiError if a control node reports a release other than the named one.
+
+    One may have been switched back by hand, and a request to finish cannot be withdrawn.
+    """
     for entry in context.view.list(machines.RESOURCE):
         if entry.message.status.controlRelease not in ("", name):
             message = f"control node {entry.key.name} does not run {name}: upgrade it again first"
