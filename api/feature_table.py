@@ -70,7 +70,10 @@ DEPENDENCIES = {
     "storagepool": ("backups", "network", "volumes"),
     "upgrades": ("backups", "machines", "storagepool"),
 }
-"""The other features that each feature imports. A test compares this with the source."""
+"""The other features that each feature imports, even if only for types or inside a function.
+
+A test compares this with the source, and checks that it has no cycle.
+"""
 
 _APPLICATIONS = {"api": "model", "cli": "commands", "control": "controller"}
 """The layer of `holdfast.applications` that extends each program."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -61,8 +62,17 @@ def everything() -> list[Source]:
 @cache
 def imports(source: Source) -> frozenset[str]:
     """Return the modules that a file imports at run time, ignoring TYPE_CHECKING blocks."""
+    return _imported_by(_walk_runtime(source.tree))
+
+
+def all_imports(source: Source) -> frozenset[str]:
+    """Return the modules that a file imports anywhere, including in TYPE_CHECKING blocks."""
+    return _imported_by(ast.walk(source.tree))
+
+
+def _imported_by(nodes: Iterable[ast.AST]) -> frozenset[str]:
     modules: set[str] = set()
-    for node in _walk_runtime(source.tree):
+    for node in nodes:
         if isinstance(node, ast.Import):
             modules.update(name.name for name in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module:
