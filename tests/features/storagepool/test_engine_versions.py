@@ -11,8 +11,9 @@ from holdfast.api.objects.storage import replicated
 from holdfast.api.rpc.v1.storage_reports_pb2 import StorageReport
 from holdfast.control.features.storagepool.diagnosis import diagnose
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
+from tests.features.machines.fleet import Fleet
 from tests.features.storagepool.pools import ScriptedPool
-from tests.features.storagepool.samples import NODES, healthy, world_with
+from tests.features.storagepool.samples import NODES, healthy, store, world_with
 
 
 @pytest.mark.parametrize(
@@ -37,6 +38,18 @@ async def test_only_a_release_that_cannot_work_is_an_alert(installed, running, e
         DiagnosisContext(world.cache, world.now), world.cache.get(*replicated.POOL_KEY)
     )
     assert [(problem.reason, problem.is_quiet) for problem in found.lasting()] == expected
+
+
+async def test_a_reboot_is_proposed_only_for_managed_machines_without_one():
+    fleet, pool = Fleet(*NODES), healthy()
+    fleet.reports["n1"].host.managed = False
+    for node in pool.status.nodes:
+        node.installedVersion, node.runningVersion = "19.2.3", "17.2.1"
+    await store(await fleet.boot(), pool)
+    await fleet.ask("n2")
+    entry = fleet.cache.get(*replicated.POOL_KEY)
+    (problem,) = diagnose(DiagnosisContext(fleet.cache, fleet.now), entry).lasting()
+    assert [step.commands for step in problem.steps] == [("holdfast reboot n3",)]
 
 
 def test_a_pool_is_founded_only_by_one_release():

@@ -14,8 +14,10 @@ from holdfast.control.features.storagepool.reports import StorageReports
 from holdfast.control.features.storagepool.snapshot_limits import COUNT_QUOTA, SnapshotGate
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.registry import Intent, IntentVerb
+from tests.features.machines.fleet import Fleet
+from tests.features.machines.reboots import advance_to
 from tests.features.storagepool.pools import ScriptedPool
-from tests.features.storagepool.samples import GI, add_volume, healthy, store, world_with
+from tests.features.storagepool.samples import GI, NODES, add_volume, healthy, store, world_with
 from tests.features.volumes.snapshots.cluster import SnapshotWorld
 from tests.support.objects import claim
 
@@ -126,6 +128,17 @@ async def test_enlarged_disks_restart_in_turn_while_the_pool_can_spare_them():
     assert assignments.growing_disk(cache, pool, 100) == ""
     pool.status.disks[0].growthError = "I/O error"
     assert assignments.growing_disk(cache, pool, 100) == "disk-2"
+
+
+async def test_an_enlarged_disk_waits_for_the_reboot_of_any_member():
+    await store(fleet := await Fleet(*NODES).boot(), pool := healthy())
+    pool.status.disks[0].uid, pool.status.disks[0].growthBytes = "disk-1", GI
+    assert assignments.growing_disk(fleet.cache, pool, fleet.now) == "disk-1"
+    await fleet.ask("n2")
+    await advance_to(fleet, "n2", "Recovering")
+    assert assignments.growing_disk(fleet.cache, pool, fleet.now) == ""
+    await advance_to(fleet, "n2", "Succeeded")
+    assert assignments.growing_disk(fleet.cache, pool, fleet.now) == "disk-1"
 
 
 def test_the_smallest_disk_still_limits_the_space_when_it_has_failed():

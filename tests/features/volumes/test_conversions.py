@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -23,7 +24,7 @@ from holdfast.control.controllers.persistentvolume.lifecycle import VolumeLifecy
 from holdfast.control.features.backups import idle_claims
 from holdfast.control.features.backups.term import BackupTerm
 from holdfast.control.features.volumes import plan, readers, rebinding
-from holdfast.control.features.volumes.moves import conversions
+from holdfast.control.features.volumes.moves import conversions, move_rules
 from holdfast.control.features.volumes.moves.controller import StepReport, VolumeMoveController
 from holdfast.control.features.volumes.moves.conversion_steps import ConversionSteps
 from holdfast.control.features.volumes.moves.move_rules import UnmovableError
@@ -185,6 +186,22 @@ async def test_the_quota_of_the_class_counts_all_claims(scenario: ConversionScen
     await scenario.create(**TO_POOL)
     with pytest.raises(UnmovableError, match="exceeded quota: team"):
         await scenario.steps.check_admission()
+
+
+async def test_a_claim_that_is_being_restored_cannot_move(scenario: ConversionScenario) -> None:
+    await scenario.convert(**TO_POOL)
+    await scenario.create(**TO_NODE)
+    cache, move = scenario.world.cache, scenario.steps.move
+    assert "data" in move_rules.find_group(cache, move).volumes
+
+    # The API server does not let a data source change, so only this view has one.
+    claim = scenario.world.copy(claims.CLAIMS, "data")
+    claim.spec.dataSource.apiGroup, claim.spec.dataSource.kind = claims.FROM_BACKUP
+    claim.spec.dataSource.name = "nightly"
+    changed = {(claims.CLAIMS, "default", "data"): SimpleNamespace(message=claim)}
+    view = SimpleNamespace(get=lambda *key: changed.get(key) or cache.get(*key))
+    with pytest.raises(UnmovableError, match="is being expanded or restored"):
+        move_rules.find_group(view, move)
 
 
 async def test_a_reader_meets_the_rules_and_gives_way(scenario: ConversionScenario) -> None:
