@@ -7,15 +7,17 @@ The status has the closest gRPC code and the error's message. The trailing metad
 
 from __future__ import annotations
 
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
-import grpc
 from google.protobuf.message import DecodeError
-from grpc import StatusCode
 
 from holdfast.api.errors import ApiError, Reason, from_status, to_status
 from holdfast.api.meta.v1 import meta_pb2
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.system.text import phrases
+
+if TYPE_CHECKING:
+    from holdfast.api.transport.servercall import ServerCall
 
 STATUS_KEY = "holdfast-status-bin"
 STATUS_BYTES_MAX = 4096
@@ -79,11 +81,10 @@ def from_error(error: ApiError) -> tuple[StatusCode, str, tuple[tuple[str, bytes
     )
 
 
-async def abort(context: grpc.aio.ServicerContext[Any, Any], error: ApiError) -> NoReturn:
-    """End a call with `error`. This raises the exception with which grpc.aio aborts a call."""
+async def abort(context: ServerCall, error: ApiError) -> NoReturn:
+    """End a call with `error`. This raises AbortError."""
     code, message, metadata = from_error(error)
     await context.abort(code, message, metadata)
-    raise AssertionError("abort returned")
 
 
 def parse_status(data: bytes) -> ApiError:
@@ -95,7 +96,7 @@ def parse_status(data: bytes) -> ApiError:
     return from_status(meta_pb2.Status.FromString(data))
 
 
-def from_rpc_error(error: grpc.aio.AioRpcError) -> ApiError:
+def from_rpc_error(error: RpcError) -> ApiError:
     """Return the error that the server sent, or one derived from gRPC's own status code."""
     data = _sent_status(error)
     if data:
@@ -107,13 +108,13 @@ def from_rpc_error(error: grpc.aio.AioRpcError) -> ApiError:
     return ApiError(reason, error.details() or error.code().name)
 
 
-def has_status(error: grpc.aio.AioRpcError) -> bool:
+def has_status(error: RpcError) -> bool:
     """Return whether the server sent the error, as opposed to a connection failure."""
     return bool(_sent_status(error))
 
 
-def _sent_status(error: grpc.aio.AioRpcError) -> bytes:
-    for key, value in error.trailing_metadata() or ():
+def _sent_status(error: RpcError) -> bytes:
+    for key, value in error.trailing_metadata():
         if key == STATUS_KEY and isinstance(value, bytes):
             return value
     return b""

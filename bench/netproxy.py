@@ -156,7 +156,7 @@ async def wait_for_listener(address: str, port: int) -> None:
 
 async def populate(client: Client, count: int, directory: Path) -> None:
     """Create the Services, and save a node's credentials in `directory`."""
-    stub: Any = cluster_pb2_grpc.AccessStub(client.channel)
+    stub = cluster_pb2_grpc.AccessStub(client.channel)
     reply = await stub.CreateToken(cluster_pb2.CreateTokenRequest(uses=1), wait_for_ready=True)
     host, _, port = client.address.rpartition(":")
     target = tokens.JoinTarget(tokens.parse(reply.token), f"{host}:{int(port) + 1}")

@@ -171,7 +171,7 @@ async def populate(admin: Client) -> None:
 
 async def simulate_proxy(client: Client, synced: asyncio.Event) -> None:
     """Acknowledge a node's updates until cancelled, and set `synced` after the first."""
-    stub: Any = PoliciesStub(client.channel)
+    stub = PoliciesStub(client.channel)
     stream = stub.Enforce(metadata=client.metadata())
     await stream.write(PolicyReport())
     while True:

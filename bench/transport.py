@@ -31,6 +31,7 @@ from cryptography.x509.oid import NameOID
 from bench.results import emit
 from holdfast.api.transport import tls_contexts
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
 from holdfast.api.transport.server import GrpcServer
 
 RUNS = 3
@@ -78,27 +79,29 @@ async def unary(data: bytes, _context: Any) -> bytes:
 
 async def reply_to_stream(_requests: Any, context: Any) -> None:
     """Send a short reply to each message."""
-    while await context.read() is not grpc.aio.EOF:
+    while await context.read():  # Both end-of-stream markers are false, and no request is empty.
         await context.write(bytes(40))
 
 
 async def serve(implementation: str, folder: Path) -> None:
     """Print the server's address and serve until the process is terminated."""
-    methods = {
-        "U": grpc.unary_unary_rpc_method_handler(unary),
-        "B": grpc.stream_stream_rpc_method_handler(reply_to_stream),
-    }
-    handlers = (grpc.method_handlers_generic_handler("S", methods),)
     certificate, key = pems(folder)
     if implementation == "ours":
         server: Any = GrpcServer()
-        server.add_generic_rpc_handlers(handlers)
+        ours = {
+            "U": MethodHandler.unary_unary(unary),
+            "B": MethodHandler.stream_stream(reply_to_stream),
+        }
+        server.add_services([ServiceHandler("S", ours)])
         tls_context = tls_contexts.certificate_context(certificate, certificate, key)
         tls = tls_contexts.server_context(certificate, lambda: tls_context, client_certificate=True)
         address = await server.listen("127.0.0.1:0", tls)
     else:
-        server = grpc.aio.server()
-        server.add_generic_rpc_handlers(handlers)
+        theirs: dict[str, Any] = {
+            "U": grpc.unary_unary_rpc_method_handler(unary),
+            "B": grpc.stream_stream_rpc_method_handler(reply_to_stream),
+        }
+        server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("S", theirs)])
         credentials = grpc.ssl_server_credentials([(key, certificate)], certificate, True)
         address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', credentials)}"
         await server.start()

@@ -23,7 +23,6 @@ from holdfast.api import build_info
 
 PATHS = (
     "holdfast/__init__.py",
-    "holdfast/_process.py",
     "holdfast/api",
     "holdfast/applications/__init__.py",
     "holdfast/applications/commands",
@@ -57,10 +56,7 @@ LIBRARIES = {
     "tzdata": "tzdata",
     "watchdog": "watchdog",
 }
-"""The dependencies that the wheel keeps, and the module that each provides.
-
-grpcio takes 19 MB, so `api/grpc_stand_in.py` replaces it.
-"""
+"""The dependencies that the wheel keeps, and the module that each provides."""
 
 
 def build(source: Path, version: str, folder: Path) -> Path:

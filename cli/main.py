@@ -19,11 +19,8 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
-from holdfast import _process
-from holdfast.api import grpc_stand_in
 from holdfast.api.feature_table import register_features
 from holdfast.cli import (
-    GC_THRESHOLD,
     client_only,
     deferred_imports,
     help_sections,
@@ -37,6 +34,13 @@ from holdfast.cli.program_table import PROGRAMS
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
+
+GC_THRESHOLD = 100_000
+"""The garbage collector's threshold.
+
+At the default, collections during imports take a tenth of a short command's run time and free
+nothing.
+"""
 
 _COMMANDS: CommandTable = {
     "annotate": ("holdfast.cli.commands.label:annotate", "Set or remove annotations."),
@@ -154,8 +158,8 @@ class LazyCommandGroup(click.Group):
             if ctx.resilient_parsing:  # The shell asks for completions.
                 return None
             raise click.ClickException(client_only.missing_part_message(f"`holdfast {name}`"))
-        if _process.IS_COMMAND:
-            _prepare_imports(name)
+        if name in client_only.LEFT_OUT_COMMANDS:  # It may replace Holdfast's own files.
+            deferred_imports.load_all()
         path, _, attribute = _COMMANDS[name][0].partition(":")
         module = importlib.import_module(path)
         command: click.Command = getattr(module, attribute or "command")
@@ -229,14 +233,6 @@ class LazyCommandGroup(click.Group):
         return code if isinstance(code, int) else 0
 
 
-def _prepare_imports(command: str) -> None:
-    """Give a client's command the quick imports, and one that manages a machine the full ones."""
-    if command in client_only.LEFT_OUT_COMMANDS:
-        deferred_imports.load_all()
-    elif "grpc" not in sys.modules:
-        grpc_stand_in.install()
-
-
 def _check_text(args: Sequence[str]) -> None:
     """Raise click.UsageError if an argument is not valid UTF-8."""
     for word in args:
@@ -279,11 +275,11 @@ def cli(**_options: str | None) -> None:
 
 
 def main() -> None:
-    """Run the `holdfast` script."""
+    """Run the `holdfast` script. This changes and ends the process, unlike `cli.main`."""
     gc.set_threshold(GC_THRESHOLD)
+    deferred_imports.install()
     exit_codes: list[int] = []
-    if _process.IS_OWN_PROGRAM:
-        atexit.register(_exit_quickly, exit_codes)  # This runs after the handlers that follow it.
+    atexit.register(_exit_quickly, exit_codes)  # This runs after the handlers that follow it.
     try:
         cli.main()
     except SystemExit as end:

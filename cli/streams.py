@@ -9,12 +9,11 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator
 from typing import TYPE_CHECKING, Any
 
-import grpc
-
 from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason, from_status
 from holdfast.api.meta.v1 import meta_pb2
 from holdfast.api.rpc.v1 import log_search_pb2, log_search_pb2_grpc, sessions_pb2, sessions_pb2_grpc
+from holdfast.api.transport.status import RpcError
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -38,7 +37,7 @@ async def log_frames(
             _raise_if_error(frame)
             if frame.data:
                 yield frame
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         raise grpc_status.from_rpc_error(error) from None
     finally:
         call.cancel()
@@ -112,7 +111,7 @@ async def _bidirectional_call(
         async for frame in call:
             _raise_if_error(frame)
             yield frame
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         raise grpc_status.from_rpc_error(error) from None
     finally:
         call.cancel()
@@ -149,7 +148,7 @@ async def search_logs(
     try:
         async for reply in call:
             yield reply
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         raise client.refusal(error, address) from None
     finally:
         call.cancel()

@@ -26,6 +26,7 @@ import structlog
 
 from holdfast.api.client.readyz import ReadinessCheck
 from holdfast.api.feature_table import import_part, register_features
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control import controllers, metrics
 from holdfast.control.access import Authenticator
 from holdfast.control.access.ca import open_ca
@@ -460,7 +461,7 @@ class ControlNode:
         view = self._group.view
         return view.leads and view.term == term
 
-    async def _authenticate_peer(self, context: Any) -> Any:
+    async def _authenticate_peer(self, context: ServerCall) -> Any:
         return await self._authenticator.authenticate(credentials_from_context(context))
 
     async def _serve_grpc(

@@ -99,7 +99,7 @@ class RoutingAgent:
     async def _run_stream(self, client: Client) -> None:
         self._stream_number += 1
         self._applied_sequence = 0
-        stub: Any = gateways_pb2_grpc.GatewaysStub(client.channel)
+        stub = gateways_pb2_grpc.GatewaysStub(client.channel)
         address, stream = client.address, stub.Serve(metadata=client.metadata())
         sender = asyncio.create_task(self._send_reports(stream))
         try:

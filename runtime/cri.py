@@ -17,16 +17,14 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar, cast
-
-import grpc
-import grpc.aio
+from typing import Any, TypeVar
 
 from holdfast.api.containerd.v1 import events_pb2, events_pb2_grpc
 from holdfast.api.cri.v1 import cri_pb2 as cri
 from holdfast.api.cri.v1 import cri_pb2_grpc
 from holdfast.api.objects.probe_failures import ListeningSocket
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.runtime import (
     attach,
     dns_redirect,
@@ -77,11 +75,11 @@ PULL_TIMEOUT_S = 900.0
 STATUS_POLL_TRIES, STATUS_POLL_S = 200, 0.05
 EXEC_MARGIN_S = 10.0  # Time to kill a command that timed out.
 _ERROR_CODES = {
-    grpc.StatusCode.NOT_FOUND: RuntimeErrorCode.NOT_FOUND,
-    grpc.StatusCode.UNAVAILABLE: RuntimeErrorCode.UNAVAILABLE,
-    grpc.StatusCode.CANCELLED: RuntimeErrorCode.UNAVAILABLE,
-    grpc.StatusCode.DEADLINE_EXCEEDED: RuntimeErrorCode.TIMEOUT,
-    grpc.StatusCode.UNIMPLEMENTED: RuntimeErrorCode.NOT_SUPPORTED,
+    StatusCode.NOT_FOUND: RuntimeErrorCode.NOT_FOUND,
+    StatusCode.UNAVAILABLE: RuntimeErrorCode.UNAVAILABLE,
+    StatusCode.CANCELLED: RuntimeErrorCode.UNAVAILABLE,
+    StatusCode.DEADLINE_EXCEEDED: RuntimeErrorCode.TIMEOUT,
+    StatusCode.UNIMPLEMENTED: RuntimeErrorCode.NOT_SUPPORTED,
 }
 _LEFTOVER_TASK = re.compile(r"cannot delete running task (\w+)")
 _CRI_O_TIMEOUT = (-1, b"command timed out")
@@ -100,8 +98,7 @@ class CriRuntime:
         """
         self._primary_family = primary_family
         self._socket = socket
-        # The generated stubs are typed for grpcio only.
-        self._channel = cast(grpc.aio.Channel, GrpcChannel(f"unix:{socket.absolute()}"))
+        self._channel = GrpcChannel(f"unix:{socket.absolute()}")
         self._runtime = cri_pb2_grpc.RuntimeServiceStub(self._channel)
         self._images = cri_pb2_grpc.ImageServiceStub(self._channel)
         self._events = events_pb2_grpc.EventsStub(self._channel)
@@ -117,7 +114,7 @@ class CriRuntime:
     async def _call(self, call: Awaitable[_Reply]) -> _Reply:
         try:
             return await call
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             raise self._to_error(error) from None
 
     async def _stop(self, method: Any, request: Any, timeout_s: float) -> None:
@@ -152,7 +149,7 @@ class CriRuntime:
             else:
                 return
 
-    def _to_error(self, error: grpc.aio.AioRpcError) -> ContainerRuntimeError:
+    def _to_error(self, error: RpcError) -> ContainerRuntimeError:
         code = _ERROR_CODES.get(error.code(), RuntimeErrorCode.FAILED)
         message = error.details() or error.code().name
         if code is RuntimeErrorCode.UNAVAILABLE:
@@ -652,8 +649,8 @@ class CriRuntime:
                 event = translate.from_containerd_event(envelope)
                 if event is not None:
                     yield event
-        except grpc.aio.AioRpcError as error:
-            if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+        except RpcError as error:
+            if error.code() is not StatusCode.UNIMPLEMENTED:
                 raise self._to_error(error) from None
         else:
             message = "containerd ended its stream of events"
@@ -687,6 +684,6 @@ def _stream_names(request: cri.ExecRequest | cri.AttachRequest) -> tuple[str, ..
 async def _ignore_not_found(call: Awaitable[object]) -> None:
     try:
         await call
-    except grpc.aio.AioRpcError as error:
-        if error.code() is not grpc.StatusCode.NOT_FOUND:
+    except RpcError as error:
+        if error.code() is not StatusCode.NOT_FOUND:
             raise

@@ -25,11 +25,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
-import grpc.aio
 from google.protobuf.any_pb2 import Any as AnyMessage
 
 from holdfast.api.containerd.v1 import containers_pb2, containers_pb2_grpc, processes_pb2_grpc
 from holdfast.api.containerd.v1 import processes_pb2 as wire
+from holdfast.api.transport.channel import GrpcChannel
 from holdfast.runtime.interface import (
     ContainerRuntimeError,
     ExecCommand,
@@ -88,7 +88,7 @@ def build_process_spec(container: bytes, command: ExecCommand) -> bytes:
 class TaskService:
     """A client for containerd's task service."""
 
-    def __init__(self, channel: grpc.aio.Channel, directory: Path, call: ContainerdCall) -> None:
+    def __init__(self, channel: GrpcChannel, directory: Path, call: ContainerdCall) -> None:
         """`directory` holds the pipes. containerd's shims must see it at the same path."""
         self._containers = containers_pb2_grpc.ContainersStub(channel)
         self._tasks = processes_pb2_grpc.TasksStub(channel)

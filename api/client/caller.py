@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from types import TracebackType
 from typing import Any, Self
 
-import grpc
 from google.protobuf.message import Message
 
 from holdfast.api import grpc_status
@@ -23,6 +22,8 @@ from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.client.retry import RetryPolicy
 from holdfast.api.errors import ApiError, Reason, leader_addresses
 from holdfast.api.rpc.v1 import cluster_pb2
+from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError
 from holdfast.system.process import concurrency
 
 CALL_TIMEOUT_S = 30.0
@@ -91,11 +92,8 @@ class Caller:
         return self._manager
 
     @property
-    def channel(self) -> Any:
-        """The current channel, for stubs of other services.
-
-        Its type is `Any`, because generated stubs are annotated to take a grpcio channel.
-        """
+    def channel(self) -> GrpcChannel:
+        """The current channel, for stubs of other services."""
         return self._channels.channel()
 
     @property
@@ -109,7 +107,7 @@ class Caller:
         return self._channels.addresses
 
     async def local_address(self) -> str:
-        """Connect, and return this end's IP address. Raises AioRpcError.
+        """Connect, and return this end's IP address. Raises RpcError.
 
         The result is "" on a fallback connection, which says nothing about the usual path.
         """
@@ -180,7 +178,7 @@ class Caller:
             try:
                 with self.doubted():
                     reply = await method(request, left_s, self.metadata())
-            except grpc.aio.AioRpcError as error:
+            except RpcError as error:
                 if was_connected and not grpc_status.has_status(error):
                     policy.record_loss(address)
                 await self._wait_for_retry(policy, error, address)
@@ -197,7 +195,7 @@ class Caller:
         try:
             async with concurrency.timeout_at(until):
                 await self._channels.reach()
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             raise explain(address, grpc_status.from_rpc_error(error)) from None
         except TimeoutError:
             raise _timeout_error(address) from None
@@ -216,9 +214,7 @@ class Caller:
         """Return the retry policy for a call that starts now, or a stream that has just broken."""
         return RetryPolicy(asyncio.get_running_loop().time() + timeout_s)
 
-    async def _wait_for_retry(
-        self, policy: RetryPolicy, error: grpc.aio.AioRpcError, address: str
-    ) -> None:
+    async def _wait_for_retry(self, policy: RetryPolicy, error: RpcError, address: str) -> None:
         """Sleep until the next attempt, or raise the error if there is to be none."""
         api_error = self.refusal(error, address)
         pause_s = policy.pause_s(
@@ -234,7 +230,7 @@ class Caller:
             raise api_error from None
         await asyncio.sleep(pause_s)
 
-    def refusal(self, error: grpc.aio.AioRpcError, address: str) -> ApiError:
+    def refusal(self, error: RpcError, address: str) -> ApiError:
         """Convert a failed call at `address` to an ApiError, and choose the node for the next call.
 
         The client switches to the leader if the error names one, and away from a control node that

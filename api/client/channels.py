@@ -143,7 +143,7 @@ class Channels:
         """Wait until the current address is connected.
 
         If it is slow to respond, the other addresses are tried in parallel, and the first to
-        connect becomes current. Raises AioRpcError if none does. Concurrent calls share one search.
+        connect becomes current. Raises RpcError if none does. Concurrent calls share one search.
         """
         if not self._must_search():
             return
@@ -255,7 +255,7 @@ class Channels:
         """Close every channel and cancel the calls in flight."""
         if self._search is not None:
             await cancel_and_wait(self._search)
-        await asyncio.gather(*(channel.close(None) for channel in self._opened.values()))
+        await asyncio.gather(*(channel.close() for channel in self._opened.values()))
         self._opened.clear()
 
 

@@ -17,7 +17,6 @@ import os
 from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import Any
 
-import grpc
 from google.protobuf.message import Message
 
 from holdfast.api import grpc_status, kinds
@@ -28,6 +27,7 @@ from holdfast.api.client.events import Event, EventType, Listed, Outcome, Write
 from holdfast.api.client.retry import RetryPolicy
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import resources_pb2
+from holdfast.api.transport.status import RpcError
 
 BATCH_WRITES_MAX = 1000
 """The most writes that one call to `Client.batch` may contain."""
@@ -347,7 +347,7 @@ class Client(Caller):
                     yield batch
                     if (request.after_revision and batch) or _ends_initial_list(batch):
                         request.after_revision = batch[-1].revision
-            except grpc.aio.AioRpcError as error:
+            except RpcError as error:
                 throttled = grpc_status.from_rpc_error(error).reason is Reason.TOO_MANY_REQUESTS
                 if not request.after_revision and not throttled:  # the initial list is incomplete
                     raise self.refusal(error, address) from None
@@ -359,7 +359,7 @@ class Client(Caller):
     async def _watch_once(
         self, request: resources_pb2.WatchRequest
     ) -> AsyncIterator[builtins.list[Event]]:
-        """Yield the batches of a single Watch call. Raises AioRpcError."""
+        """Yield the batches of a single Watch call. Raises RpcError."""
         message_type, address = kinds.message_of(request.resource), self._channels.address
         call = self._method("Watch", stream=True)(request, metadata=self.metadata())
         try:

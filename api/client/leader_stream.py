@@ -7,12 +7,12 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-import grpc.aio
 import structlog
 
 from holdfast.api.client import Client
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.transport.status import EOF, RpcError
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.gateways_pb2 import RoutingUpdate
@@ -36,7 +36,7 @@ async def follow_leader(
 ) -> None:
     """Call `run_stream` again whenever it ends, until cancelled. `name` is for the log.
 
-    `run_stream` makes one call on `client.channel`, and may raise AioRpcError or ApiError.
+    `run_stream` makes one call on `client.channel`, and may raise RpcError or ApiError.
     `on_forbidden` gets the message with which the leader denies this caller.
     """
     clock = asyncio.get_running_loop().time
@@ -68,7 +68,7 @@ async def try_stream(
         await run_stream(client)
     except ApiError as error:
         return error
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         return client.refusal(error, address)  # This follows a redirect to the leader.
     return None
 
@@ -76,7 +76,7 @@ async def try_stream(
 async def read_update(stream: Any, update_type: type[Update], bytes_max: int) -> Update | None:
     """Return the next update with all its parts merged, or None at the end of the stream."""
     update, size_bytes = update_type(), 0
-    while (part := await stream.read()) is not grpc.aio.EOF:
+    while (part := await stream.read()) is not EOF:
         size_bytes += part.ByteSize()
         if size_bytes > bytes_max:
             raise ApiError(Reason.TOO_LARGE, f"an update exceeds {bytes_max} bytes")

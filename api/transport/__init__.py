@@ -6,6 +6,8 @@ client or server can be at the other end.
 
 - `http2` is the protocol as a pure state machine.
 - `messages` and `metadata` implement gRPC's framing and headers, and are also pure.
+- `status` has the status codes, the errors and the end-of-stream marker.
+- `handlers` has the tables of a server's methods, and `servicers` derives them from a descriptor.
 - `link` connects an HTTP/2 connection to an asyncio transport.
 - `stream` is the receiving half of a call.
 - `server` and `servercall` are the server. `channel` and `clientcall` are the client.
@@ -14,6 +16,6 @@ client or server can be at the other end.
 
 `spdy` (for exec and port forwarding) and `arp` (for floating addresses) are not part of gRPC.
 
-Both ends follow grpc.aio's calling conventions, so generated stubs and grpcio's health and
-reflection services work with them. This package knows nothing about Holdfast's services or objects.
+`hatch_build.py` generates the stubs of each service for this package, as `*_pb2_grpc` modules.
+Nothing here uses grpcio, or knows about Holdfast's services or objects.
 """

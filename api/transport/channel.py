@@ -20,18 +20,15 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import Any, Literal, Self
 
-import grpc
-
 from holdfast.api.transport import failures, metadata
 from holdfast.api.transport.clientcall import (
-    BidirectionalCall,
     CallSpec,
     ClientCall,
-    ClientStreamingCall,
     RpcMethod,
-    ServerStreamingCall,
+    StreamStream,
+    StreamUnary,
+    UnaryStream,
     UnaryUnary,
-    rpc_error,
 )
 from holdfast.api.transport.dialer import CONNECT_TIMEOUT_S, dial
 from holdfast.api.transport.http2 import fields
@@ -40,6 +37,7 @@ from holdfast.api.transport.http2.events import DataReceived, HeadersReceived, S
 from holdfast.api.transport.link import PING_THIRD_PARTY_AFTER_S, PROBE_AFTER_S, Http2Link
 from holdfast.api.transport.messages import MessageError
 from holdfast.api.transport.routes import DIRECT, ServerRoute
+from holdfast.api.transport.status import Metadata, RpcError, StatusCode
 from holdfast.system.process import concurrency
 from holdfast.system.process.backoff import next_backoff_s
 from holdfast.system.process.concurrency import cancel_and_wait
@@ -89,7 +87,7 @@ class GrpcChannel:
         self._probing_calls = 0  # the number of calls in `fast_failure_detection`
         self._probe_timer: asyncio.TimerHandle | None = None
 
-    async def close(self, _grace: float | None = None) -> None:
+    async def close(self) -> None:
         """Cancel every call and close the connection."""
         self._closed = True
         if self._probe_timer is not None:
@@ -100,7 +98,7 @@ class GrpcChannel:
         for link in links:
             for stream in list(link.streams.values()):
                 if isinstance(stream, ClientCall):
-                    stream.fail(grpc.StatusCode.CANCELLED, "the channel was closed")
+                    stream.fail(StatusCode.CANCELLED, "the channel was closed")
             link.close("the channel was closed")
         self._wake_all()
         await asyncio.gather(*(link.ended() for link in links))
@@ -121,64 +119,38 @@ class GrpcChannel:
     def unary_unary(
         self,
         path: str,
-        request_serializer: Callable[[Any], bytes] | None = None,
-        response_deserializer: Callable[[bytes], Any] | None = None,
-        **_: Any,
-    ) -> UnaryUnary:
+        request_serializer: Callable[[Any], bytes] = bytes,
+        response_deserializer: Callable[[bytes], Any] = bytes,
+    ) -> UnaryUnary[Any, Any]:
         """Return a callable for a unary method."""
         return UnaryUnary(self, RpcMethod(path, request_serializer, response_deserializer))
 
     def unary_stream(
         self,
         path: str,
-        request_serializer: Callable[[Any], bytes] | None = None,
-        response_deserializer: Callable[[bytes], Any] | None = None,
-        **_: Any,
-    ) -> Callable[..., ServerStreamingCall]:
+        request_serializer: Callable[[Any], bytes] = bytes,
+        response_deserializer: Callable[[bytes], Any] = bytes,
+    ) -> UnaryStream[Any, Any]:
         """Return a callable for a server-streaming method."""
-        method = RpcMethod(path, request_serializer, response_deserializer)
-
-        def call(
-            request: Any, timeout: float | None = None, metadata: Any = None
-        ) -> ServerStreamingCall:
-            data = request_serializer(request) if request_serializer else request
-            return ServerStreamingCall(self, self.prepare_call(method, metadata, timeout), data)
-
-        return call
+        return UnaryStream(self, RpcMethod(path, request_serializer, response_deserializer))
 
     def stream_stream(
         self,
         path: str,
-        request_serializer: Callable[[Any], bytes] | None = None,
-        response_deserializer: Callable[[bytes], Any] | None = None,
-        **_: Any,
-    ) -> Callable[..., BidirectionalCall]:
+        request_serializer: Callable[[Any], bytes] = bytes,
+        response_deserializer: Callable[[bytes], Any] = bytes,
+    ) -> StreamStream[Any, Any]:
         """Return a callable for a bidirectional streaming method."""
-        method = RpcMethod(path, request_serializer, response_deserializer)
-
-        def call(
-            requests: Any = None, timeout: float | None = None, metadata: Any = None
-        ) -> BidirectionalCall:
-            return BidirectionalCall(self, self.prepare_call(method, metadata, timeout), requests)
-
-        return call
+        return StreamStream(self, RpcMethod(path, request_serializer, response_deserializer))
 
     def stream_unary(
         self,
         path: str,
-        request_serializer: Callable[[Any], bytes] | None = None,
-        response_deserializer: Callable[[bytes], Any] | None = None,
-        **_: Any,
-    ) -> Callable[..., ClientStreamingCall]:
+        request_serializer: Callable[[Any], bytes] = bytes,
+        response_deserializer: Callable[[bytes], Any] = bytes,
+    ) -> StreamUnary[Any, Any]:
         """Return a callable for a client-streaming method."""
-        method = RpcMethod(path, request_serializer, response_deserializer)
-
-        def call(
-            requests: Any = None, timeout: float | None = None, metadata: Any = None
-        ) -> ClientStreamingCall:
-            return ClientStreamingCall(self, self.prepare_call(method, metadata, timeout), requests)
-
-        return call
+        return StreamUnary(self, RpcMethod(path, request_serializer, response_deserializer))
 
     # --- used by clients that can fail over to other addresses
 
@@ -193,7 +165,7 @@ class GrpcChannel:
         return str(name[0]) if isinstance(name, tuple) else ""
 
     async def connect(self) -> None:
-        """Wait until connected, or raise AioRpcError. Cancelling does not abort the attempt."""
+        """Wait until connected, or raise RpcError. Cancelling does not abort the attempt."""
         if not self.is_connected:
             await self._get_link()
 
@@ -231,7 +203,7 @@ class GrpcChannel:
     # --- used by calls
 
     def prepare_call(
-        self, method: RpcMethod, extra: metadata.Metadata | None, timeout_s: float | None
+        self, method: RpcMethod, extra: Metadata | None, timeout_s: float | None
     ) -> CallSpec:
         """Build the headers and deadline of a new call. Raise ValueError for invalid metadata."""
         block = self._blocks.get(method.path) or self._block(method.path)
@@ -262,7 +234,7 @@ class GrpcChannel:
     async def ready(self, deadline: float | None, wait_for_ready: bool = False) -> Http2Link:
         """Wait for a link that can open a stream, until `deadline` on the event loop's clock.
 
-        With `wait_for_ready`, also wait for an unreachable server. Raises AioRpcError.
+        With `wait_for_ready`, also wait for an unreachable server. Raises RpcError.
         """
         link = self.available_link()
         if link is not None:
@@ -272,12 +244,12 @@ class GrpcChannel:
                 while True:
                     try:
                         return await self._ready()
-                    except grpc.aio.AioRpcError as error:
-                        if not wait_for_ready or error.code() is not grpc.StatusCode.UNAVAILABLE:
+                    except RpcError as error:
+                        if not wait_for_ready or error.code() is not StatusCode.UNAVAILABLE:
                             raise
                     await asyncio.sleep(BACKOFF_FIRST_S)
         except TimeoutError:
-            raise rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
+            raise RpcError(StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
 
     def release_stream(self) -> None:
         """Wake the next waiting call, because a stream has ended."""
@@ -297,7 +269,7 @@ class GrpcChannel:
             if link is None or link.draining or link.connection.exhausted:
                 link = await self._get_link()
                 if link.draining:  # lost immediately; another attempt would likely fail too
-                    raise rpc_error(grpc.StatusCode.UNAVAILABLE, link.why or failures.CLOSED)
+                    raise RpcError(StatusCode.UNAVAILABLE, link.why or failures.CLOSED)
             elif link.connection.may_open and (has_waited or not self._waiting):
                 return link
             else:
@@ -307,8 +279,8 @@ class GrpcChannel:
     async def _wait_for_stream(self, retry: bool) -> None:
         """Wait until a stream ends. With `retry`, wait at the front of the queue."""
         if len(self._waiting) >= WAITING_MAX:
-            raise rpc_error(
-                grpc.StatusCode.RESOURCE_EXHAUSTED, "too many calls are waiting for the server"
+            raise RpcError(
+                StatusCode.RESOURCE_EXHAUSTED, "too many calls are waiting for the server"
             )
         waiter: Future[None] = asyncio.get_running_loop().create_future()
         if retry:
@@ -333,17 +305,17 @@ class GrpcChannel:
     async def _get_link(self) -> Http2Link:
         loop = asyncio.get_running_loop()
         if self._closed:
-            raise rpc_error(grpc.StatusCode.CANCELLED, "the channel is closed")
+            raise RpcError(StatusCode.CANCELLED, "the channel is closed")
         if self._connecting is None:
             if self._failure and loop.time() < self._retry_at:
-                raise rpc_error(grpc.StatusCode.UNAVAILABLE, self._failure)
+                raise RpcError(StatusCode.UNAVAILABLE, self._failure)
             self._connecting = loop.create_future()
             self._task = loop.create_task(self._connect(self._connecting))
         link = await concurrency.shield(self._connecting)
         if link is None:
             if self._closed:
-                raise rpc_error(grpc.StatusCode.CANCELLED, "the channel was closed")
-            raise rpc_error(grpc.StatusCode.UNAVAILABLE, self._failure)
+                raise RpcError(StatusCode.CANCELLED, "the channel was closed")
+            raise RpcError(StatusCode.UNAVAILABLE, self._failure)
         return link
 
     async def _connect(self, attempt: Future[Http2Link | None]) -> None:
@@ -419,7 +391,7 @@ class GrpcChannel:
             try:
                 call.deliver(event)
             except MessageError as error:
-                call.fail(grpc.StatusCode[error.code], str(error))
+                call.fail(error.code, str(error))
         elif isinstance(event, HeadersReceived):
             call.headers(event)
         else:

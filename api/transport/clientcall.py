@@ -1,8 +1,8 @@
 """The client side of gRPC calls in progress.
 
-`ClientCall` is one HTTP/2 stream, from its opening to its status. The streaming call classes have
-the same methods as grpc.aio's, and open their stream on first use. Cancelling a `read` does not
-cancel the call, but garbage collecting the call does.
+`ClientCall` is one HTTP/2 stream, from its opening to its status. The streaming call classes open
+their stream on first use. Cancelling a `read` does not cancel the call, but garbage collecting the
+call does. `UnaryUnary` and the classes beside it are the methods of the generated stubs.
 
 A link (`Http2Link`) is one HTTP/2 connection on an asyncio transport.
 """
@@ -11,10 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Generator
-from functools import cache
-from typing import Any, NamedTuple, NoReturn, Protocol
-
-import grpc
+from typing import Any, Generic, NamedTuple, NoReturn, Protocol, TypeVar
 
 from holdfast.api.transport import failures, metadata
 from holdfast.api.transport.http2.events import DataReceived, HeadersReceived
@@ -22,39 +19,48 @@ from holdfast.api.transport.http2.fields import FieldBlock
 from holdfast.api.transport.http2.frames import Http2ErrorCode
 from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.messages import frame_message
-from holdfast.api.transport.metadata import GrpcStatus, Metadata
+from holdfast.api.transport.metadata import GrpcStatus
+from holdfast.api.transport.status import EOF, EndOfStream, Metadata, RpcError, StatusCode
 from holdfast.api.transport.stream import CallStream
 
 MESSAGE_BYTES_MAX = 64 << 20
 _CANCELLED = "Locally cancelled by application!"
-_STATUS_BY_RESET_CODE = {
-    Http2ErrorCode.CANCEL: "CANCELLED",
-    Http2ErrorCode.REFUSED_STREAM: "UNAVAILABLE",
-    Http2ErrorCode.ENHANCE_YOUR_CALM: "RESOURCE_EXHAUSTED",
-    Http2ErrorCode.INADEQUATE_SECURITY: "PERMISSION_DENIED",
+_STATUS_BY_RESET_CODE: dict[int, StatusCode] = {
+    Http2ErrorCode.CANCEL: StatusCode.CANCELLED,
+    Http2ErrorCode.REFUSED_STREAM: StatusCode.UNAVAILABLE,
+    Http2ErrorCode.ENHANCE_YOUR_CALM: StatusCode.RESOURCE_EXHAUSTED,
+    Http2ErrorCode.INADEQUATE_SECURITY: StatusCode.PERMISSION_DENIED,
 }
-"""The codes are named, so that the command line can import this module without loading grpc."""
+_CODES_BY_NUMBER = {code.value: code for code in StatusCode}
+
+Request = TypeVar("Request")
+Reply = TypeVar("Reply")
 
 
 class CallChannel(Protocol):
     """The part of a channel that calls use."""
 
+    def prepare_call(
+        self, method: RpcMethod, extra: Metadata | None, timeout_s: float | None
+    ) -> CallSpec:
+        """Build the headers and deadline of a new call. Raise ValueError for invalid metadata."""
+
     def available_link(self) -> Http2Link | None:
         """Return a link that can open a stream immediately, or None."""
 
     async def ready(self, deadline: float | None, wait_for_ready: bool = False) -> Http2Link:
-        """Wait until `deadline` for a link that can open a stream. Raises AioRpcError."""
+        """Wait until `deadline` for a link that can open a stream. Raises RpcError."""
 
     def release_stream(self) -> None:
         """Report that a stream has ended."""
 
 
 class RpcMethod(NamedTuple):
-    """A gRPC method's path and serializers. Without a serializer, messages are raw bytes."""
+    """A gRPC method's path and serializers. For raw messages, both are `bytes`."""
 
     path: str
-    encode: Callable[[Any], bytes] | None
-    decode: Callable[[bytes], Any] | None
+    encode: Callable[[Any], bytes]
+    decode: Callable[[bytes], Any]
 
 
 class CallSpec(NamedTuple):
@@ -65,24 +71,6 @@ class CallSpec(NamedTuple):
     """The encoded request headers."""
     deadline: float | None
     """The deadline on the event loop's clock, if any."""
-
-
-@cache
-def _codes_by_number() -> dict[int, grpc.StatusCode]:
-    """Return the status codes. This is no constant, because the command line defers `grpc`."""
-    return {code.value[0]: code for code in grpc.StatusCode}
-
-
-def rpc_error(
-    code: grpc.StatusCode,
-    details: str,
-    trailing: Metadata = (),
-    initial: Metadata = (),
-) -> grpc.aio.AioRpcError:
-    """Build the AioRpcError that callers of stubs expect."""
-    return grpc.aio.AioRpcError(
-        code, grpc.aio.Metadata(*initial), grpc.aio.Metadata(*trailing), details=details
-    )
 
 
 class ClientCall(CallStream):
@@ -124,9 +112,7 @@ class ClientCall(CallStream):
         """Handle received data. Raise MessageError if it is not an acceptable message."""
         super().deliver(event)
         if event.ended:
-            self._finish(
-                GrpcStatus(grpc.StatusCode.UNKNOWN.value[0], "the response has no status", ())
-            )
+            self._finish(GrpcStatus(StatusCode.UNKNOWN.value, "the response has no status", ()))
 
     def headers(self, event: HeadersReceived) -> None:
         """Handle the response headers or the trailers."""
@@ -143,39 +129,37 @@ class ClientCall(CallStream):
     def on_reset(self, code: int) -> None:
         """Handle a RST_STREAM from the server."""
         self.unprocessed = code == Http2ErrorCode.REFUSED_STREAM
-        status = grpc.StatusCode.INTERNAL
-        if code in _STATUS_BY_RESET_CODE:
-            status = grpc.StatusCode[_STATUS_BY_RESET_CODE[Http2ErrorCode(code)]]
+        status = _STATUS_BY_RESET_CODE.get(code, StatusCode.INTERNAL)
         text = f"the stream was reset: {failures.code_name(code)}"
-        self._finish(GrpcStatus(status.value[0], text, ()))
+        self._finish(GrpcStatus(status.value, text, ()))
 
-    def fail(self, code: grpc.StatusCode, text: str) -> None:
+    def fail(self, code: StatusCode, text: str) -> None:
         """End the call locally with this status, unless it has already ended."""
-        self._reset_and_finish(GrpcStatus(code.value[0], text, ()))
+        self._reset_and_finish(GrpcStatus(code.value, text, ()))
 
     def lost(self, why: str) -> None:
         """Fail the call, because its connection is lost."""
-        self._finish(GrpcStatus(grpc.StatusCode.UNAVAILABLE.value[0], why, ()))
+        self._finish(GrpcStatus(StatusCode.UNAVAILABLE.value, why, ()))
 
     def cancel(self) -> None:
         """Cancel the call, unless it has already ended."""
         if self.status is None:
-            self.fail(grpc.StatusCode.CANCELLED, _CANCELLED)
+            self.fail(StatusCode.CANCELLED, _CANCELLED)
 
     def single_reply(self) -> bytes:
-        """Return the single reply of a finished call. Raises AioRpcError."""
+        """Return the single reply of a finished call. Raises RpcError."""
         self.check()
         reply = self.take()
         if reply is None:
-            raise rpc_error(grpc.StatusCode.INTERNAL, "the reply is missing")
+            raise RpcError(StatusCode.INTERNAL, "the reply is missing")
         return reply
 
     def check(self) -> None:
-        """Raise AioRpcError if the call has failed."""
+        """Raise RpcError if the call has failed."""
         status = self.status
         if status is not None and status.code:
-            code = _codes_by_number().get(status.code, grpc.StatusCode.UNKNOWN)
-            raise rpc_error(code, status.details, status.metadata, self.initial())
+            code = _CODES_BY_NUMBER.get(status.code, StatusCode.UNKNOWN)
+            raise RpcError(code, status.details, status.metadata, self.initial())
 
     def initial(self) -> Metadata:
         """Return the initial metadata, which is empty until the response headers arrive."""
@@ -191,7 +175,7 @@ class ClientCall(CallStream):
             self.waiter = None
 
     def _on_deadline(self) -> None:
-        self.fail(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
+        self.fail(StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
 
     def _reset_and_finish(self, status: GrpcStatus) -> None:
         """Reset the stream with CANCEL and finish the call, unless it has already ended."""
@@ -218,8 +202,8 @@ class ClientCall(CallStream):
         self.wake()
 
 
-class ServerStreamingCall:
-    """A server-streaming call. Use `async for`, or `read` until grpc.aio.EOF."""
+class ServerStreamingCall(Generic[Reply]):
+    """A server-streaming call. Use `async for`, or `read` until EOF."""
 
     def __init__(self, channel: CallChannel, spec: CallSpec, request: bytes | None = None) -> None:
         """Create the call with its single `request`, or None if requests come through `write`."""
@@ -236,30 +220,28 @@ class ServerStreamingCall:
         if call is not None and not call.finished and not self._loop.is_closed():
             call.cancel()
 
-    async def read(self) -> Any:
-        """Return the next reply, or grpc.aio.EOF. Raises AioRpcError."""
+    async def read(self) -> Reply | EndOfStream:
+        """Return the next reply, or EOF. Raises RpcError."""
         call = self._call or await self._ensure_open()
         while (data := call.take()) is None:
             if call.finished:
                 call.check()
-                return grpc.aio.EOF
+                return EOF
             await call.wait()
-        decode = self._spec.method.decode
-        if decode is None:
-            return data
+        decode: Callable[[bytes], Reply] = self._spec.method.decode
         try:
             return decode(data)
         except Exception as error:
             self._raise_decode_error(call, error)
 
-    async def initial_metadata(self) -> grpc.aio.Metadata:
+    async def initial_metadata(self) -> Metadata:
         """Wait for the server's initial metadata and return it."""
         call = self._call or await self._ensure_open()
         await call.wait_for_headers()
-        return grpc.aio.Metadata(*call.initial())
+        return call.initial()
 
-    async def __aiter__(self) -> AsyncIterator[Any]:
-        while (reply := await self.read()) is not grpc.aio.EOF:
+    async def __aiter__(self) -> AsyncIterator[Reply]:
+        while (reply := await self.read()) is not EOF:
             yield reply
 
     def cancel(self) -> bool:
@@ -283,7 +265,7 @@ class ServerStreamingCall:
     def _raise_decode_error(self, call: ClientCall, error: Exception) -> NoReturn:
         call.cancel()
         text = f"the reply cannot be read: {type(error).__name__}"
-        raise rpc_error(grpc.StatusCode.INTERNAL, text) from error
+        raise RpcError(StatusCode.INTERNAL, text) from error
 
     async def _ensure_open(self) -> ClientCall:
         async with self._opening:
@@ -292,7 +274,7 @@ class ServerStreamingCall:
             link = None if self._cancelled else await self._channel.ready(self._spec.deadline)
             if self._cancelled or link is None:
                 self._channel.release_stream()  # pass our stream slot to the next call
-                raise rpc_error(grpc.StatusCode.CANCELLED, _CANCELLED)
+                raise RpcError(StatusCode.CANCELLED, _CANCELLED)
             self._call = call = ClientCall(link, self._spec, self._channel)
             if self._request is not None:
                 link.connection.send_data(call.number, frame_message(self._request), ended=True)
@@ -301,11 +283,11 @@ class ServerStreamingCall:
             return call
 
 
-class BidirectionalCall(ServerStreamingCall):
+class BidirectionalCall(ServerStreamingCall[Reply], Generic[Request, Reply]):
     """A bidirectional streaming call."""
 
     def __init__(
-        self, channel: CallChannel, spec: CallSpec, requests: AsyncIterator[Any] | None = None
+        self, channel: CallChannel, spec: CallSpec, requests: AsyncIterator[Request] | None = None
     ) -> None:
         """Create the call.
 
@@ -315,16 +297,15 @@ class BidirectionalCall(ServerStreamingCall):
         self._requests = requests
         self._pump: asyncio.Task[None] | None = None
 
-    async def write(self, request: Any) -> None:
+    async def write(self, request: Request) -> None:
         """Send a request, waiting while the server is not reading.
 
-        Raises AioRpcError if the call has failed, and asyncio.InvalidStateError if it has
+        Raises RpcError if the call has failed, and asyncio.InvalidStateError if it has
         completed.
         """
         call = self._call or await self._ensure_open()
         self._check(call)
-        encode = self._spec.method.encode
-        data = encode(request) if encode is not None else request
+        data = self._spec.method.encode(request)
         link = call.link
         link.connection.send_data(call.number, frame_message(data))
         link.flush()
@@ -339,8 +320,8 @@ class BidirectionalCall(ServerStreamingCall):
             call.link.connection.send_data(call.number, b"", ended=True)
             call.link.flush()
 
-    async def read(self) -> Any:
-        """Return the next reply, or grpc.aio.EOF. Raises AioRpcError."""
+    async def read(self) -> Reply | EndOfStream:
+        """Return the next reply, or EOF. Raises RpcError."""
         if self._requests is not None and self._pump is None:
             self._pump = asyncio.create_task(self._send_all(self._requests))
         return await super().read()
@@ -356,80 +337,113 @@ class BidirectionalCall(ServerStreamingCall):
         if call.finished:
             raise asyncio.InvalidStateError("the call has ended")
 
-    async def _send_all(self, requests: AsyncIterator[Any]) -> None:
+    async def _send_all(self, requests: AsyncIterator[Request]) -> None:
         try:
             async for request in requests:
                 await self.write(request)
             await self.done_writing()
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        except (RpcError, asyncio.InvalidStateError):
             return  # the reader gets the error
         except Exception as error:
             # End the call, or its reader would wait forever for a reply.
             if self._call is not None:
                 text = f"the request stream failed: {type(error).__name__}: {error}"
-                self._call.fail(grpc.StatusCode.CANCELLED, text)
+                self._call.fail(StatusCode.CANCELLED, text)
 
 
-class ClientStreamingCall(BidirectionalCall):
+class ClientStreamingCall(BidirectionalCall[Request, Reply]):
     """A client-streaming call. Await it to get the reply."""
 
-    def __await__(self) -> Generator[Any, None, Any]:
-        """Wait for the reply. Raises AioRpcError."""
+    def __await__(self) -> Generator[Any, None, Reply]:
+        """Wait for the reply. Raises RpcError."""
         return self._reply().__await__()
 
-    async def _reply(self) -> Any:
+    async def _reply(self) -> Reply:
         reply = await self.read()
-        if reply is grpc.aio.EOF:
-            raise rpc_error(grpc.StatusCode.INTERNAL, "the reply is missing")
-        if await super().read() is not grpc.aio.EOF:
+        if reply is EOF:
+            raise RpcError(StatusCode.INTERNAL, "the reply is missing")
+        if await super().read() is not EOF:
             self.cancel()
-            raise rpc_error(grpc.StatusCode.INTERNAL, "received more than one reply")
+            raise RpcError(StatusCode.INTERNAL, "received more than one reply")
         return reply
 
 
-class UnaryChannel(CallChannel, Protocol):
-    """The part of a channel that unary methods use."""
+class _MethodStub:
+    """A method on one channel, which you call to start a call."""
 
-    def prepare_call(
-        self, method: RpcMethod, extra: Metadata | None, timeout_s: float | None
-    ) -> CallSpec:
-        """Build the headers and deadline of a new call. Raise ValueError for invalid metadata."""
-
-
-class UnaryUnary:
-    """A callable unary method on one channel. Most calls are unary, so they get this short path."""
-
-    def __init__(self, channel: UnaryChannel, method: RpcMethod) -> None:
+    def __init__(self, channel: CallChannel, method: RpcMethod) -> None:
         self._channel = channel
         self._method = method
 
+
+class UnaryStream(_MethodStub, Generic[Request, Reply]):
+    """A server-streaming method."""
+
+    def __call__(
+        self, request: Request, timeout: float | None = None, metadata: Metadata | None = None
+    ) -> ServerStreamingCall[Reply]:
+        """Return a new call. `timeout` is in seconds, and covers all of it."""
+        data = self._method.encode(request)
+        spec = self._channel.prepare_call(self._method, metadata, timeout)
+        return ServerStreamingCall(self._channel, spec, data)
+
+
+class StreamStream(_MethodStub, Generic[Request, Reply]):
+    """A bidirectional streaming method."""
+
+    def __call__(
+        self,
+        requests: AsyncIterator[Request] | None = None,
+        timeout: float | None = None,
+        metadata: Metadata | None = None,
+    ) -> BidirectionalCall[Request, Reply]:
+        """Return a new call. `timeout` is in seconds, and covers all of it."""
+        spec = self._channel.prepare_call(self._method, metadata, timeout)
+        return BidirectionalCall(self._channel, spec, requests)
+
+
+class StreamUnary(_MethodStub, Generic[Request, Reply]):
+    """A client-streaming method."""
+
+    def __call__(
+        self,
+        requests: AsyncIterator[Request] | None = None,
+        timeout: float | None = None,
+        metadata: Metadata | None = None,
+    ) -> ClientStreamingCall[Request, Reply]:
+        """Return a new call. `timeout` is in seconds, and covers all of it."""
+        spec = self._channel.prepare_call(self._method, metadata, timeout)
+        return ClientStreamingCall(self._channel, spec, requests)
+
+
+class UnaryUnary(_MethodStub, Generic[Request, Reply]):
+    """A unary method. Most calls are unary, so they get this short path."""
+
     async def __call__(
         self,
-        request: Any,
-        timeout: float | None = None,  # the stubs' calling convention
-        metadata: Any = None,
-        wait_for_ready: bool | None = None,
-    ) -> Any:
-        """Make the call and return the reply. Raises AioRpcError, or the serializer's error.
+        request: Request,
+        timeout: float | None = None,
+        metadata: Metadata | None = None,
+        wait_for_ready: bool = False,
+    ) -> Reply:
+        """Make the call and return the reply. Raises RpcError, or the serializer's error.
 
         A call that the server refused without processing it (RFC 9113 §8.7) is retried once. With
         `wait_for_ready`, wait for an unreachable server instead of failing.
         """
         method = self._method
-        data = frame_message(method.encode(request) if method.encode is not None else request)
+        data = frame_message(method.encode(request))
         spec = self._channel.prepare_call(method, metadata, timeout)
-        wait = bool(wait_for_ready)
-        call = await self._call_once(spec, data, wait)
+        call = await self._call_once(spec, data, wait_for_ready)
         if call.unprocessed:
-            call = await self._call_once(spec, data, wait)
+            call = await self._call_once(spec, data, wait_for_ready)
         reply = call.single_reply()
-        if method.decode is None:
-            return reply
+        decode: Callable[[bytes], Reply] = method.decode
         try:
-            return method.decode(reply)
+            return decode(reply)
         except Exception as error:
             text = f"the reply cannot be read: {type(error).__name__}"
-            raise rpc_error(grpc.StatusCode.INTERNAL, text) from error
+            raise RpcError(StatusCode.INTERNAL, text) from error
 
     async def _call_once(self, spec: CallSpec, data: bytes, wait_for_ready: bool) -> ClientCall:
         link = self._channel.available_link() or await self._channel.ready(

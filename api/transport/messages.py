@@ -9,14 +9,16 @@ from __future__ import annotations
 
 import struct
 
+from holdfast.api.transport.status import StatusCode
+
 HEAD_BYTES = 5
 _prefix = struct.Struct(">BL")
 
 
 class MessageError(Exception):
-    """The peer sent an unacceptable message. `code` is the name of the gRPC status code."""
+    """The peer sent an unacceptable message. `code` is the status that ends the call."""
 
-    def __init__(self, code: str, text: str) -> None:
+    def __init__(self, code: StatusCode, text: str) -> None:
         super().__init__(text)
         self.code = code
 
@@ -71,6 +73,6 @@ class MessageSplitter:
 
     def _reject(self, compressed: int, size: int) -> None:
         if compressed:
-            raise MessageError("UNIMPLEMENTED", "compressed messages are not supported")
+            raise MessageError(StatusCode.UNIMPLEMENTED, "compressed messages are not supported")
         text = f"Received message larger than max ({size} vs. {self._bytes_max})"
-        raise MessageError("RESOURCE_EXHAUSTED", text)
+        raise MessageError(StatusCode.RESOURCE_EXHAUSTED, text)

@@ -18,8 +18,7 @@ from urllib.parse import quote, unquote
 
 from holdfast.api.transport.http2 import fields
 from holdfast.api.transport.http2.fields import Field, FieldBlock
-
-Metadata = tuple[tuple[str, str | bytes], ...]
+from holdfast.api.transport.status import Metadata, StatusCode
 
 _UNITS_S = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _RESERVED = (b":", b"grpc-")
@@ -221,30 +220,22 @@ def status_fields(ended: GrpcStatus) -> bytes:
     return block if len(block) <= BLOCK_BYTES_MAX else fields.encode(out)
 
 
-_UNAVAILABLE, _UNKNOWN, _UNIMPLEMENTED, _PERMISSION, _UNAUTHENTICATED, _INTERNAL = (
-    14,
-    2,
-    12,
-    7,
-    16,
-    13,
-)
 _GRPC_CODE_BY_HTTP_STATUS = {
-    b"400": _INTERNAL,
-    b"401": _UNAUTHENTICATED,
-    b"403": _PERMISSION,
-    b"404": _UNIMPLEMENTED,
-    b"429": _UNAVAILABLE,
-    b"502": _UNAVAILABLE,
-    b"503": _UNAVAILABLE,
-    b"504": _UNAVAILABLE,
+    b"400": StatusCode.INTERNAL,
+    b"401": StatusCode.UNAUTHENTICATED,
+    b"403": StatusCode.PERMISSION_DENIED,
+    b"404": StatusCode.UNIMPLEMENTED,
+    b"429": StatusCode.UNAVAILABLE,
+    b"502": StatusCode.UNAVAILABLE,
+    b"503": StatusCode.UNAVAILABLE,
+    b"504": StatusCode.UNAVAILABLE,
 }
 
 
 def _http_status(code: bytes) -> GrpcStatus:
     """Apply gRPC's "HTTP to gRPC Status Code Mapping"."""
     text = f"the response is not gRPC: HTTP status {code.decode(errors='replace') or 'missing'}"
-    return GrpcStatus(_GRPC_CODE_BY_HTTP_STATUS.get(code, _UNKNOWN), text, ())
+    return GrpcStatus(_GRPC_CODE_BY_HTTP_STATUS.get(code, StatusCode.UNKNOWN).value, text, ())
 
 
 def _timeout(raw: bytes | None) -> float | None:

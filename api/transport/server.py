@@ -1,8 +1,7 @@
 """The gRPC server: it listens on addresses and dispatches calls to handlers by method path.
 
-It accepts the handlers from grpcio's generated code and from
-`grpc.method_handlers_generic_handler`. Each call runs in its own task, which is cancelled when the
-client disconnects or the deadline passes.
+It takes its services as the tables of `handlers`. Each call runs in its own task, which is
+cancelled when the client disconnects or the deadline passes.
 
 A link (`Http2Link`) is one HTTP/2 connection on an asyncio transport.
 """
@@ -13,14 +12,14 @@ import asyncio
 import ssl
 import weakref
 from asyncio import Task
-from collections.abc import Sequence
-from typing import Any, NamedTuple
+from collections.abc import Iterable
+from typing import NamedTuple
 
-import grpc
 import structlog
 
 from holdfast.api.transport import metadata
 from holdfast.api.transport.acceptor import Acceptor, ProtocolFactory, close_all
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
 from holdfast.api.transport.handshakes import HandshakeQueue
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.http2.events import (
@@ -33,6 +32,7 @@ from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.messages import MessageError
 from holdfast.api.transport.pacing import CallPacer
 from holdfast.api.transport.servercall import ServerCall
+from holdfast.api.transport.status import StatusCode
 from holdfast.system.process import concurrency
 
 HANDSHAKE_TIMEOUT_S = 10.0
@@ -56,21 +56,13 @@ class GrpcServerLimits(NamedTuple):
     """Connections per server."""
 
 
-class _Details(NamedTuple):
-    """The grpc.HandlerCallDetails that is passed to generic handlers."""
-
-    method: str
-    invocation_metadata: metadata.Metadata
-
-
 class GrpcServer:
-    """A gRPC server on any number of addresses. Add handlers, then `listen`, and finally `stop`."""
+    """A gRPC server on any number of addresses. Add services, then `listen`, and finally `stop`."""
 
     def __init__(self, bounds: GrpcServerLimits = GrpcServerLimits()) -> None:  # noqa: B008  # immutable
         self.pacer = CallPacer()
         self._limits = bounds
-        self._generic: list[grpc.GenericRpcHandler] = []
-        self._methods: dict[str, Any] = {}
+        self._methods: dict[str, MethodHandler] = {}  # by path
         self._links: dict[Http2Link, None] = {}
         self._tasks: dict[Task[None], None] = {}  # handlers, including those of closed links
         self._handshaking: weakref.WeakSet[Http2Link] = (
@@ -82,14 +74,13 @@ class GrpcServer:
         self._all_ended = asyncio.Event()  # set when no handler is left
         self._idle: asyncio.Event | None = None  # during `stop`: set when no link is left
 
-    def add_generic_rpc_handlers(self, handlers: Sequence[grpc.GenericRpcHandler]) -> None:
-        """Add generic handlers, as in grpc.aio.Server."""
-        self._generic += handlers
-
-    def add_registered_method_handlers(self, service: str, handlers: dict[str, Any]) -> None:
-        """Add a service's method handlers, as in grpc.aio.Server. Generated code calls this."""
-        for name, handler in handlers.items():
-            self._methods[f"/{service}/{name}"] = handler
+    def add_services(self, services: Iterable[ServiceHandler]) -> None:
+        """Serve the methods of `services`. Several of them may each have a part of one service."""
+        for service in services:
+            for name, handler in service.methods.items():
+                path = service.path(name)
+                assert path not in self._methods, f"{path} has two handlers"
+                self._methods[path] = handler
 
     async def listen(self, address: str, tls: ssl.SSLContext | None = None) -> str:
         """Listen on "host:port" or "unix:/path", and return the bound address.
@@ -134,7 +125,7 @@ class GrpcServer:
         for link in list(self._links):
             for call in list(link.streams.values()):
                 assert isinstance(call, ServerCall)
-                call.end(grpc.StatusCode.UNAVAILABLE, "the server is stopping")
+                call.end(StatusCode.UNAVAILABLE, "the server is stopping")
         for queue in self._handshake_queues:
             queue.close()
         links = [*self._links, *self._handshaking]
@@ -232,32 +223,21 @@ class GrpcServer:
             call.reject(request.reject_status)
             return
         if link.busy >= 2 * self._limits.streams:
-            call.end(grpc.StatusCode.RESOURCE_EXHAUSTED, "too many calls are being cancelled")
+            call.end(StatusCode.RESOURCE_EXHAUSTED, "too many calls are being cancelled")
             return
         handler = self._methods.get(request.path)
         if handler is None:
-            handler = self._find(request)
-        if handler is None:
-            call.end(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
+            call.end(StatusCode.UNIMPLEMENTED, "Method not found!")
             return
         call.begin(handler)
         if event.ended:
             _deliver(call, DataReceived(event.stream, b"", True, 0))
-
-    def _find(self, request: metadata.GrpcRequestHeaders) -> Any:
-        for generic in self._generic:
-            details: Any = _Details(request.path, request.metadata)
-            handler = generic.service(details)
-            if handler is not None:
-                self._methods[request.path] = handler
-                return handler
-        return None
 
 
 def _deliver(call: ServerCall, event: DataReceived) -> None:
     try:
         call.deliver(event)
     except MessageError as error:
-        call.end(grpc.StatusCode[error.code], str(error))
+        call.end(error.code, str(error))
         return
     call.maybe_start()

@@ -1,4 +1,4 @@
-"""The server side of one gRPC call, which its handler sees as a grpc.aio ServicerContext.
+"""The server side of one gRPC call, which its handler receives as its context.
 
 The handler of a method with a single request starts once that request is complete. A handler with a
 request stream does not wait for it. Both may wait for their turn (see `pacing`). However the
@@ -15,9 +15,9 @@ from asyncio import Task
 from collections.abc import Sequence
 from typing import Any, NoReturn, Protocol
 
-import grpc
 import structlog
 
+from holdfast.api.transport.handlers import MethodHandler
 from holdfast.api.transport.http2 import fields
 from holdfast.api.transport.http2.frames import Http2ErrorCode
 from holdfast.api.transport.link import Http2Link
@@ -26,11 +26,11 @@ from holdfast.api.transport.metadata import (
     BLOCK_BYTES_MAX,
     GrpcRequestHeaders,
     GrpcStatus,
-    Metadata,
     metadata_fields,
     status_fields,
 )
 from holdfast.api.transport.pacing import CallPacer
+from holdfast.api.transport.status import EOF, AbortError, Metadata, StatusCode
 from holdfast.api.transport.stream import CallStream
 
 BACKLOG_BYTES_MAX = 64 << 20
@@ -44,6 +44,8 @@ HEAD = fields.encode(_RESPONSE_HEADERS)
 """The encoded response headers that every call starts with."""
 DONE = status_fields(GrpcStatus(0, "", ()))
 """The encoded trailers of a call that succeeded."""
+_NO_HANDLER = MethodHandler.unary_unary(lambda _request, _call: None)
+"""The handler of a call that has not begun. It never runs."""
 
 log = structlog.get_logger()
 
@@ -97,38 +99,37 @@ class ServerCall(CallStream):
         self.request = request
         self.task: Task[None] | None = None
         self._tracker = tracker
-        self._handler: Any = None
+        self._handler = _NO_HANDLER
         self._submitted = False  # the handler has started, or waits for its turn
         self._head_sent = False
         self._finished = False  # the status was sent, or the client is gone
         self._deadline: asyncio.TimerHandle | None = None
-        self._status: grpc.StatusCode = grpc.StatusCode.OK
+        self._status: StatusCode = StatusCode.OK
         self._details = ""
         self._trailing: Metadata = ()
 
     # --- used by the server
 
-    def begin(self, handler: Any) -> None:
+    def begin(self, handler: MethodHandler) -> None:
         """Attach the method's handler and start the deadline timer."""
         self._handler = handler
         loop = asyncio.get_running_loop()
         if self.request.timeout_s is not None:
             self._deadline = loop.call_later(self.request.timeout_s, self._on_deadline)
         if self.link.connection.unsent_bytes > BACKLOG_BYTES_MAX:
-            self.end(grpc.StatusCode.RESOURCE_EXHAUSTED, "read the replies to earlier calls first")
+            self.end(StatusCode.RESOURCE_EXHAUSTED, "read the replies to earlier calls first")
         elif handler.request_streaming:
             self.maybe_start()
 
     @property
     def is_streaming(self) -> bool:
         """Whether the method streams requests or responses."""
-        handler = self._handler
-        return handler is not None and (handler.request_streaming or handler.response_streaming)
+        return self._handler.is_streaming
 
     def maybe_start(self) -> None:
         """Have the handler started, unless it waits for a single request that is incomplete."""
         handler = self._handler
-        if handler is None or self._submitted or self._finished:
+        if handler is _NO_HANDLER or self._submitted or self._finished:
             return
         if self.over or handler.request_streaming:
             self._submitted = True
@@ -142,9 +143,9 @@ class ServerCall(CallStream):
             return
         data = self.take()
         if data is None:
-            self.end(grpc.StatusCode.INTERNAL, "the request is missing")
+            self.end(StatusCode.INTERNAL, "the request is missing")
         elif self.take() is not None:
-            self.end(grpc.StatusCode.INTERNAL, "there is more than one request")
+            self.end(StatusCode.INTERNAL, "there is more than one request")
         elif handler.response_streaming:
             self._start(self._run_streaming(data))
         else:
@@ -164,19 +165,19 @@ class ServerCall(CallStream):
         self.link.connection.send_headers(self.number, block, ended=True)
         self._close()
 
-    def end(self, code: grpc.StatusCode, details: str, trailing: Metadata = ()) -> None:
+    def end(self, code: StatusCode, details: str, trailing: Metadata = ()) -> None:
         """Send a status, unless one was already sent, and cancel the handler."""
-        self._send_status(GrpcStatus(code.value[0], details, trailing))
+        self._send_status(GrpcStatus(code.value, details, trailing))
         if self.task is not None and self.task is not asyncio.current_task():
             self.task.cancel()
 
     # --- used by handlers
 
     async def read(self) -> Any:
-        """Return the next streamed request, or grpc.aio.EOF."""
+        """Return the next streamed request, or EOF."""
         while (data := self.take()) is None:
             if self.over:
-                return grpc.aio.EOF
+                return EOF
             await self.wait()
         return self._decode_request(data)
 
@@ -187,7 +188,7 @@ class ServerCall(CallStream):
         """
         if self._finished:
             raise asyncio.InvalidStateError("the call has ended")
-        encode = self._handler.response_serializer
+        encode = self._handler.encode
         self._send(encode(message) if encode is not None else message)
         if self.link.full(self.number):
             await self.link.wait_writable(self.number)
@@ -204,14 +205,14 @@ class ServerCall(CallStream):
 
     async def abort(
         self,
-        code: grpc.StatusCode,
+        code: StatusCode,
         details: str = "",
         trailing_metadata: Sequence[tuple[str, str | bytes]] = (),
     ) -> NoReturn:
-        """End the call with an error status, and raise grpc.aio.AbortError."""
+        """End the call with an error status, and raise AbortError."""
         self.set_trailing_metadata(trailing_metadata)
-        self._send_status(GrpcStatus(code.value[0], details, self._trailing))
-        raise grpc.aio.AbortError
+        self._send_status(GrpcStatus(code.value, details, self._trailing))
+        raise AbortError
 
     def cancel(self) -> None:
         """Reset the stream and cancel the handler.
@@ -234,7 +235,7 @@ class ServerCall(CallStream):
         self._send_head(fields.encode(metadata_fields(metadata)))
         self.link.flush()
 
-    def set_code(self, code: grpc.StatusCode) -> None:
+    def set_code(self, code: StatusCode) -> None:
         """Set the status code to send when the handler returns."""
         self._status = code
 
@@ -280,10 +281,10 @@ class ServerCall(CallStream):
         self._tracker.handler_finished(task, self.link)
         self.task = None  # breaks a reference cycle through the task's exception
         if not self._finished:
-            self.end(grpc.StatusCode.CANCELLED, "the handler was cancelled")
+            self.end(StatusCode.CANCELLED, "the handler was cancelled")
 
     def _decode_request(self, data: bytes) -> Any:
-        decode = self._handler.request_deserializer
+        decode = self._handler.decode
         if decode is None:
             return data
         try:
@@ -297,14 +298,14 @@ class ServerCall(CallStream):
         """Run a unary handler."""
         handler = self._handler
         try:
-            reply = await handler.unary_unary(self._decode_request(data), self)
-            if handler.response_serializer is not None:
-                reply = handler.response_serializer(reply)
+            reply = await handler.function(self._decode_request(data), self)
+            if handler.encode is not None:
+                reply = handler.encode(reply)
         except Exception as error:
             self._send_failure(error)
             return
         if not self._finished:
-            if self._status is grpc.StatusCode.OK:
+            if self._status is StatusCode.OK:
                 self._send(reply)
             self._send_status(self._final_status())
 
@@ -320,13 +321,12 @@ class ServerCall(CallStream):
     async def _stream(self, data: bytes | None) -> None:
         handler = self._handler
         request: Any = _Requests(self) if data is None else self._decode_request(data)
-        method = handler.unary_stream if data is not None else handler.stream_stream
         if not handler.response_streaming:
-            reply = await handler.stream_unary(request, self)
-            if not self._finished and self._status is grpc.StatusCode.OK:
+            reply = await handler.function(request, self)
+            if not self._finished and self._status is StatusCode.OK:
                 await self.write(reply)
             return
-        replies = method(request, self)
+        replies = handler.function(request, self)
         if not hasattr(replies, "__aiter__"):
             await replies
             return
@@ -339,20 +339,20 @@ class ServerCall(CallStream):
                 await replies.aclose()
 
     def _final_status(self) -> GrpcStatus:
-        return GrpcStatus(self._status.value[0], self._details, self._trailing)
+        return GrpcStatus(self._status.value, self._details, self._trailing)
 
     def _send_failure(self, error: Exception) -> None:
-        if isinstance(error, grpc.aio.AbortError) or self._finished:
+        if isinstance(error, AbortError) or self._finished:
             return
         if isinstance(error, RequestDecodeError):
-            self.end(grpc.StatusCode.INTERNAL, str(error))
+            self.end(StatusCode.INTERNAL, str(error))
             return
         log.error("a handler failed", method=self.request.path, exc_info=error)
         text = f"Unexpected {type(error).__name__}"
-        self._send_status(GrpcStatus(grpc.StatusCode.UNKNOWN.value[0], text, ()))
+        self._send_status(GrpcStatus(StatusCode.UNKNOWN.value, text, ()))
 
     def _on_deadline(self) -> None:
-        self.end(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
+        self.end(StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded")
 
     def _send_head(self, extra_fields: bytes = b"") -> None:
         if not self._head_sent:
@@ -405,7 +405,7 @@ class _Requests:
 
     async def __anext__(self) -> Any:
         request = await self._call.read()
-        if request is grpc.aio.EOF:
+        if request is EOF:
             raise StopAsyncIteration
         return request
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.transport.http2.events import DataReceived
 from holdfast.api.transport.messages import HEAD_BYTES, MessageError, MessageSplitter
+from holdfast.api.transport.status import StatusCode
 
 if TYPE_CHECKING:
     from holdfast.api.transport.link import Http2Link
@@ -72,10 +73,12 @@ class CallStream(ABC):
             self._waiting_bytes += len(message)
         if event.ended:
             if self._splitter.held:
-                raise MessageError("INTERNAL", "the stream ended within a message")
+                raise MessageError(StatusCode.INTERNAL, "the stream ended within a message")
             self.over = True
         elif link.held_bytes > link.held_bytes_max and self._splitter.held > PART_BYTES_MAX:
-            raise MessageError("RESOURCE_EXHAUSTED", "too much unread data on this connection")
+            raise MessageError(
+                StatusCode.RESOURCE_EXHAUSTED, "too much unread data on this connection"
+            )
         else:
             self._replenish_window()
         if self._waiting or event.ended:

@@ -14,13 +14,12 @@ import time
 from collections.abc import Sequence
 from typing import Any, Protocol
 
-import grpc
-
 from bench.members import service
 from bench.members.processes import Processes
 from bench.members.tls import CLIENT, client_context
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.control.store import records
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 
@@ -30,15 +29,15 @@ READY_S = 30.0
 RETRY_DELAY_S = 0.05
 RETRY_TIMEOUT_S = 20.0
 RETRYABLE_CODES = {
-    grpc.StatusCode.UNAVAILABLE,
-    grpc.StatusCode.FAILED_PRECONDITION,
-    grpc.StatusCode.DEADLINE_EXCEEDED,
+    StatusCode.UNAVAILABLE,
+    StatusCode.FAILED_PRECONDITION,
+    StatusCode.DEADLINE_EXCEEDED,
 }
 """The status codes that an overloaded group returns during a leader change."""
 
 
 class Writer(Protocol):
-    """A client whose writes may raise AioRpcError. `retried` counts the retried calls."""
+    """A client whose writes may raise RpcError. `retried` counts the retried calls."""
 
     retried: int
 
@@ -63,12 +62,12 @@ class _Connected:
         self.retried = 0
 
     async def _call_with_retry(self, methods: Sequence[Any], worker: int, request: Any) -> Any:
-        """Call on a worker's connection, retrying transient errors. Raises AioRpcError."""
+        """Call on a worker's connection, retrying transient errors. Raises RpcError."""
         method, deadline = methods[worker % len(methods)], time.monotonic() + RETRY_TIMEOUT_S
         while True:
             try:
                 return await method(request, timeout=CALL_S)
-            except grpc.aio.AioRpcError as error:
+            except RpcError as error:
                 if error.code() not in RETRYABLE_CODES or time.monotonic() > deadline:
                     raise
             self.retried += 1
@@ -142,7 +141,7 @@ def tls(group: Processes) -> ssl.SSLContext:
 
 
 async def member_status(channel: GrpcChannel) -> dict[str, Any]:
-    """Return a Holdfast member's leadership and revision. Raises AioRpcError."""
+    """Return a Holdfast member's leadership and revision. Raises RpcError."""
     status: dict[str, Any] = json.loads(await channel.unary_unary(service.STAND)(b"", timeout=1.0))
     return status
 
@@ -178,6 +177,6 @@ async def is_leader(channel: GrpcChannel, *, of_etcd: bool = False) -> bool:
             etcd.StatusResponse.FromString,
         )
         reply = await status(etcd.StatusRequest(), timeout=1.0)
-    except grpc.aio.AioRpcError:
+    except RpcError:
         return False
     return bool(reply.leader == reply.header.member_id != 0)

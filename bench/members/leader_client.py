@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import asyncio
 
-import grpc
-
 from bench.members import calls, service
 from bench.members.processes import Processes
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError
 from holdfast.control.store import records
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 
@@ -44,7 +43,7 @@ class LeaderClient:
             channel = self._channels[self._leader_index]
             try:
                 reply = await channel.unary_unary(service.COMMIT)(data, timeout=calls.CALL_S)
-            except grpc.aio.AioRpcError:
+            except RpcError:
                 self._forget_leader(channel)
                 continue
             assert len(reply) == 8
@@ -84,7 +83,7 @@ class LeaderClient:
         """Return a member's applied revision, or -1 if it does not respond."""
         try:
             return int((await calls.member_status(self._channels[member - 1]))["revision"])
-        except grpc.aio.AioRpcError:
+        except RpcError:
             return -1
 
     async def close(self) -> None:

@@ -18,13 +18,13 @@ from pathlib import Path
 from secrets import randbelow
 from typing import Any
 
-import grpc
 import structlog
 import uvloop
 
 from bench.members import service, tls
 from holdfast.api import identity
 from holdfast.api.tls import certificates
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.api.transport.server import GrpcServer
 from holdfast.control.main import SWITCH_INTERVAL_S
 from holdfast.control.raft.wire.transport import GrpcRaftTransport
@@ -47,9 +47,7 @@ class StaticPeerTransport(GrpcRaftTransport):
         super().peers({m: address or self.founders.get(m, "") for m, address in addresses.items()})
 
 
-def raft(
-    folder: Path, group: dict[str, Any], member: int
-) -> tuple[RaftEngine, grpc.GenericRpcHandler]:
+def raft(folder: Path, group: dict[str, Any], member: int) -> tuple[RaftEngine, ServiceHandler]:
     """Return a Raft engine and the gRPC handler of its transport."""
     addresses = {int(member_id): address for member_id, address in group["members"].items()}
     tls_context = tls.client_context(folder, tls.member_name(member))
@@ -77,13 +75,13 @@ async def run(folder: Path, member: int) -> None:
     engine: RaftEngine | EtcdEngine
     if group["engine"] == "raft":
         engine, peers = raft(folder, group, member)
-        server.add_generic_rpc_handlers([peers])
+        server.add_services([peers])
     else:
         engine = EtcdEngine(
             parse(group["engine"]), new_cluster_id=group["cluster"], name=str(member),
             endpoints=[address],
         )  # fmt: skip
-    server.add_generic_rpc_handlers([service.handler(engine)])
+    server.add_services([service.handler(engine)])
     stop = asyncio.Event()  # set by SIGTERM; waited for below
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     gc_scheduler = GcScheduler()

@@ -18,10 +18,10 @@ import asyncio
 import json
 import struct
 from collections.abc import Awaitable, Callable
-from typing import Any
 
-import grpc
-
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
+from holdfast.api.transport.status import StatusCode
 from holdfast.control.store import records
 from holdfast.control.store.commands import Commit
 from holdfast.control.store.engine import Engine, NotLeaderError, StoreError
@@ -30,20 +30,18 @@ NAME = "bench.Members"
 COMMIT, STAND, NAMES = (f"/{NAME}/{one}" for one in ("Commit", "Stand", "Names"))
 RESOURCE = "~bench"
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-def handler(engine: Engine) -> grpc.GenericRpcHandler:
+def handler(engine: Engine) -> ServiceHandler:
     """Return the gRPC handler that serves `engine`."""
     methods = {
         "Commit": lambda data: _commit(engine, data),
         "Stand": lambda _: _status(engine),
         "Names": lambda _: _names(engine),
     }
-    return grpc.method_handlers_generic_handler(
+    return ServiceHandler(
         NAME,
         {
-            name: grpc.unary_unary_rpc_method_handler(_with_status_codes(method))
+            name: MethodHandler.unary_unary(_with_status_codes(method))
             for name, method in methods.items()
         },
     )
@@ -52,14 +50,13 @@ def handler(engine: Engine) -> grpc.GenericRpcHandler:
 def _with_status_codes(
     method: Callable[[bytes], Awaitable[bytes]],
 ) -> Callable[..., Awaitable[bytes]]:
-    async def handle(data: bytes, context: Context) -> bytes:
+    async def handle(data: bytes, context: ServerCall) -> bytes:
         try:
             return await method(data)
         except NotLeaderError as error:
-            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, str(error))
+            await context.abort(StatusCode.FAILED_PRECONDITION, str(error))
         except StoreError as error:
-            await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
-        raise AssertionError("unreachable: abort always raises")
+            await context.abort(StatusCode.UNAVAILABLE, str(error))
 
     return handle
 

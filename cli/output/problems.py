@@ -7,13 +7,12 @@ import contextlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api import grpc_status
 from holdfast.api.advice.recovery_steps import repair_step
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.api.rpc.v1 import overview_pb2_grpc
+from holdfast.api.transport.status import RpcError
 from holdfast.cli.output.diagnosis import sanitize_line
 
 if TYPE_CHECKING:
@@ -40,7 +39,7 @@ async def request_problems(client: Client, namespace: str) -> wire.ProblemsReply
 
 async def _reach_leader(client: Client) -> bool:
     await client.find_leader()
-    with contextlib.suppress(TimeoutError, grpc.aio.AioRpcError):
+    with contextlib.suppress(TimeoutError, RpcError):
         async with asyncio.timeout(CONNECT_S):
             await client.channel.connect()
             return True
@@ -81,7 +80,7 @@ async def first_reply(client: Client, request: wire.OverviewRequest) -> wire.Pro
     call = stub.Problems(request, metadata=client.metadata(), timeout=TIMEOUT_S)
     try:
         reply = await call.read()
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         raise grpc_status.from_rpc_error(error) from None
     finally:
         call.cancel()

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any
 
-import grpc
-
+from holdfast.api.transport.handlers import MethodFunction, MethodHandler, ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.audit.auditor import Auditor
 from holdfast.control.audit.policy import RequestAuditConfig
 from holdfast.control.audit.recording import AuditContext
 
-Context = grpc.aio.ServicerContext[Any, Any]
 _NODE_STREAMS = tuple(
     f"/holdfast.api.rpc.v1.{name}/"
     for name in ("Sessions", "Policies", "Gateways", "GatewayTraffic", "KubeletRelay")
@@ -24,46 +24,32 @@ _HEARTBEATS = ("/holdfast.api.rpc.v1.Federation/Heartbeat", "/holdfast.api.rpc.v
 """Not audited, because the members of a federation and all machines call them all the time."""
 
 
-def with_auditing(
-    handlers: list[grpc.GenericRpcHandler], auditor: Auditor | None
-) -> list[grpc.GenericRpcHandler]:
+def with_auditing(handlers: list[ServiceHandler], auditor: Auditor | None) -> list[ServiceHandler]:
     """Wrap the services for auditing, or return them unchanged if `auditor` is None."""
-    return handlers if auditor is None else [_Audited(handler, auditor) for handler in handlers]
+    if auditor is None:
+        return handlers
+    return [handler.intercepted(partial(_audited, auditor)) for handler in handlers]
 
 
-class _Audited(grpc.GenericRpcHandler):
-    """A gRPC service whose methods each run inside an audit context."""
+def _audited(auditor: Auditor, path: str, handler: MethodHandler) -> MethodFunction:
+    """Return a function that runs the method inside an audit context."""
 
-    def __init__(self, inner: grpc.GenericRpcHandler, auditor: Auditor) -> None:
-        self._inner = inner
-        self._auditor = auditor
+    def open_context(context: ServerCall) -> AuditContext:
+        user_agent = next(
+            (v for k, v in context.invocation_metadata() if k == _USER_AGENT_HEADER), ""
+        )
+        call = auditor.open(path, address=_address(context.peer()), agent=str(user_agent))
+        if path.startswith(_NODE_STREAMS) or path in _HEARTBEATS:
+            call.audit_config = RequestAuditConfig()  # The default level logs nothing.
+        return call
 
-    def service(self, details: grpc.HandlerCallDetails) -> Any:
-        handler: Any = self._inner.service(details)
-        if handler is None:
-            return None
-        path = str(details.method)
-
-        def open_context(context: Context) -> AuditContext:
-            user_agent = next(
-                (v for k, v in context.invocation_metadata() or () if k == _USER_AGENT_HEADER), ""
-            )
-            call = self._auditor.open(path, address=_address(context.peer()), agent=str(user_agent))
-            if path.startswith(_NODE_STREAMS) or path in _HEARTBEATS:
-                call.audit_config = RequestAuditConfig()  # The default level logs nothing.
-            return call
-
-        if handler.unary_unary is not None:
-            return handler._replace(unary_unary=_wrap_coroutine(handler.unary_unary, open_context))
-        if handler.unary_stream is not None:
-            return handler._replace(
-                unary_stream=_wrap_streaming(handler.unary_stream, open_context)
-            )
-        return handler._replace(stream_stream=_wrap_coroutine(handler.stream_stream, open_context))
+    if handler.response_streaming and not handler.request_streaming:
+        return _wrap_streaming(handler.function, open_context)
+    return _wrap_coroutine(handler.function, open_context)
 
 
 _USER_AGENT_HEADER = "user-agent"
-_OpenAuditContext = Callable[[Context], AuditContext]
+_OpenAuditContext = Callable[[ServerCall], AuditContext]
 
 
 def _address(peer: str) -> str:
@@ -72,11 +58,11 @@ def _address(peer: str) -> str:
 
 
 def _wrap_coroutine(
-    method: Callable[[Any, Context], Any], open_audit_context: _OpenAuditContext
-) -> Callable[[Any, Context], Any]:
+    method: Callable[[Any, ServerCall], Any], open_audit_context: _OpenAuditContext
+) -> Callable[[Any, ServerCall], Any]:
     """Wrap a method that is a coroutine. Bidirectional streaming methods are coroutines too."""
 
-    async def handle(request: Any, context: Context) -> Any:
+    async def handle(request: Any, context: ServerCall) -> Any:
         call = open_audit_context(context)
         try:
             return await method(request, context)
@@ -87,11 +73,11 @@ def _wrap_coroutine(
 
 
 def _wrap_streaming(
-    method: Callable[[Any, Context], AsyncIterator[bytes]], open_audit_context: _OpenAuditContext
-) -> Callable[[Any, Context], AsyncIterator[bytes]]:
+    method: Callable[[Any, ServerCall], AsyncIterator[bytes]], open_audit_context: _OpenAuditContext
+) -> Callable[[Any, ServerCall], AsyncIterator[bytes]]:
     """Wrap a server-streaming method, which is an async generator."""
 
-    async def handle(request: Any, context: Context) -> AsyncIterator[bytes]:
+    async def handle(request: Any, context: ServerCall) -> AsyncIterator[bytes]:
         call = open_audit_context(context)
         try:
             async for reply in method(request, context):

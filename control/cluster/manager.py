@@ -17,12 +17,12 @@ from holdfast.control.registry.shipped_crds import CrdAddition, CrdBundle
 if TYPE_CHECKING:
     from random import Random
 
-    import grpc
     import numpy as np
     from prometheus_client.metrics_core import Metric
 
     from holdfast.api.client import Endpoint
     from holdfast.api.tls.certificates import Certificate
+    from holdfast.api.transport.handlers import ServiceHandler
     from holdfast.control.access.ca import CertificateAuthority, SecureRandom
     from holdfast.control.access.join_tokens import JoinTokens
     from holdfast.control.access.service_accounts import ServiceAccountTokens
@@ -124,7 +124,7 @@ class ControlHooks:
         """By name, the leader's components that start after the controllers and the scheduler."""
         self.before_handover: list[Hook] = []
         """Called at shutdown, while this control node can still write."""
-        self.services: list[Callable[[RpcGuards], Iterable[grpc.GenericRpcHandler]]] = []
+        self.services: list[Callable[[RpcGuards], Iterable[ServiceHandler]]] = []
         self.http_mounts: dict[str, MountHandler] = {}
         """By path prefix, the protocols that share the REST port."""
         self.metrics: list[Callable[[], Iterable[Metric]]] = []

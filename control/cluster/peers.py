@@ -12,15 +12,14 @@ from __future__ import annotations
 import dataclasses
 import ssl
 from collections.abc import Awaitable, Callable
-from typing import Any
-
-import grpc
 
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import MEMBER_PREFIX, MEMBERS, Identity, for_member
 from holdfast.api.tls import keys
 from holdfast.api.transport import server as transport
 from holdfast.api.transport import tls_contexts
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.access.ca import CertificateAuthority, RenewalWindow
 from holdfast.control.raft.wire.transport import PeerRejectedError
 
@@ -29,7 +28,7 @@ CLOCK_SKEW_S = 3600.0
 BOUNDS = transport.GrpcServerLimits(streams=64, request_bytes=64 << 20)
 """The limits of the gRPC server for Raft messages."""
 
-Authenticate = Callable[[grpc.aio.ServicerContext[Any, Any]], Awaitable[Identity]]
+Authenticate = Callable[[ServerCall], Awaitable[Identity]]
 
 
 class PeerCredentials:
@@ -59,14 +58,14 @@ class PeerCredentials:
 
 def make_peer_identifier(
     authenticate: Authenticate,
-) -> Callable[[grpc.aio.ServicerContext[Any, Any]], Awaitable[int]]:
+) -> Callable[[ServerCall], Awaitable[int]]:
     """Return the function with which the Raft transport finds a caller's member ID.
 
     It reads the ID from the caller's certificate, and raises PeerRejectedError if the caller is not
     a control node.
     """
 
-    async def member_of(context: grpc.aio.ServicerContext[Any, Any]) -> int:
+    async def member_of(context: ServerCall) -> int:
         try:
             caller = await authenticate(context)
         except ApiError as error:
@@ -79,10 +78,10 @@ def make_peer_identifier(
 
 
 async def listen(
-    address: str, tls: ssl.SSLContext, handler: grpc.GenericRpcHandler
+    address: str, tls: ssl.SSLContext, handler: ServiceHandler
 ) -> transport.GrpcServer:
     """Start serving other members on an address. Raises OSError."""
     server = transport.GrpcServer(BOUNDS)
-    server.add_generic_rpc_handlers([handler])
+    server.add_services([handler])
     await server.listen(address, tls)
     return server

@@ -6,11 +6,11 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any
 
-import grpc
 from google.protobuf import json_format, message_factory
 
 from holdfast.api.client import Client, decoding
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.transport.status import RpcError
 from holdfast.control.dashboard.extensions import extensions
 from holdfast.control.dashboard.fields import JsonFields, message_tree
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
@@ -49,7 +49,7 @@ async def stream_replies(
     try:
         async for reply in call:
             yield reply
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         raise client.refusal(error, address) from None
     finally:
         call.cancel()

@@ -15,7 +15,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-import grpc
 import structlog
 
 from holdfast.api.errors import ApiError, Reason
@@ -24,6 +23,8 @@ from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
 from holdfast.api.rpc.v1 import cluster_pb2 as wire
 from holdfast.api.tls import assertion, certificates
 from holdfast.api.tls.certificates import Certificate
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.access import authorize
 from holdfast.control.access.authentication import is_session, presented_certificate
 from holdfast.control.access.ca import REQUEST_BYTES_MAX, CertificateAuthority, SecureRandom
@@ -34,7 +35,6 @@ from holdfast.control.access.revocations import Revocations
 from holdfast.control.rpc.control_join import ControlJoinHandler
 from holdfast.control.rpc.interceptors import (
     Authenticate,
-    Context,
     credentials_from_context,
     leader_only,
     unary,
@@ -100,7 +100,7 @@ class AccessService:
         self._rng = rng
         self._attempts = JoinRateLimiter()
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         methods: tuple[tuple[str, Any, Callable[..., Any]], ...] = (
             ("CreateToken", wire.CreateTokenRequest, self.create_token),
@@ -133,7 +133,7 @@ class AccessService:
             handlers[name] = unary(
                 f"Access/{name}", peer_identity, request, leader_only(require, method)
             )
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
     async def join(self, request: wire.JoinRequest, caller: Identity) -> wire.JoinReply:
         """Issue a node certificate in exchange for a join token.
@@ -342,7 +342,7 @@ class AccessService:
         )
 
 
-async def peer_identity(context: Context) -> Identity:
+async def peer_identity(context: ServerCall) -> Identity:
     """Identify a joining caller by its address without the port, such as "ipv4:10.0.0.1"."""
     return Identity(context.peer().rpartition(":")[0])
 
@@ -354,14 +354,14 @@ def address_of(caller: Identity) -> str:
 
 def _with_own_credentials(
     inner: Authenticate,
-) -> Callable[[Context], Awaitable[tuple[Identity, Certificate | None]]]:
+) -> Callable[[ServerCall], Awaitable[tuple[Identity, Certificate | None]]]:
     """Wrap an authenticator so that it rejects impersonated requests and dashboard sessions.
 
     The certificate would stay valid after the permission to impersonate was withdrawn, or after the
     session has ended. The wrapper also returns the caller's certificate.
     """
 
-    async def authenticate(context: Context) -> tuple[Identity, Certificate | None]:
+    async def authenticate(context: ServerCall) -> tuple[Identity, Certificate | None]:
         credentials = credentials_from_context(context)
         if is_session(credentials):
             message = "a certificate cannot be renewed with a dashboard session"

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-import grpc
-
 from holdfast.api import build_info
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
 from holdfast.api.rpc.v1 import cluster_pb2
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cache import Cache, CacheEntry, CacheUpdate
 from holdfast.control.rpc import members
 from holdfast.control.rpc.interceptors import Authenticate, flow_controlled, leader_only, unary
@@ -60,7 +59,7 @@ class ClusterService:
         for update in updates:
             self._ready_nodes += _is_ready(update.new) - _is_ready(update.old)
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         authenticate = self._authenticate
         request = cluster_pb2.ClusterStatusRequest
@@ -76,7 +75,7 @@ class ClusterService:
             handlers[name] = unary(
                 f"Cluster/{name}", authenticate, cluster_pb2.MemberRequest, guarded
             )
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
     async def status(
         self, _request: cluster_pb2.ClusterStatusRequest, _identity: Identity

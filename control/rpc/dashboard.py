@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 
-import grpc
 from google.protobuf.message import Message
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import MEMBERS, Identity, federation_member_name
 from holdfast.api.rpc.v1 import dashboard_pb2 as wire
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.api.users.login_links import SESSION_S_MAX
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.authentication import bearer_token
 from holdfast.control.access.dashboard_sessions import CertifiedUser, DashboardSessions
-from holdfast.control.rpc.interceptors import Authenticate, Context, credentials_from_context, unary
+from holdfast.control.rpc.interceptors import Authenticate, credentials_from_context, unary
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import RequireLeader
 
@@ -47,7 +48,7 @@ class DashboardService:
         self._require = require
         self._flow_control = flow_control
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         methods: dict[str, tuple[type[Message], _Method]] = {
             "CreateLogin": (wire.CreateLoginRequest, self._create_login),
@@ -55,14 +56,12 @@ class DashboardService:
             "EndSession": (wire.EndSessionRequest, self._end_session),
         }
         handlers = {name: self._unary(name, *method) for name, method in methods.items()}
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
-    def _unary(
-        self, name: str, request_type: type[Message], method: _Method
-    ) -> grpc.RpcMethodHandler[Any, Any]:
+    def _unary(self, name: str, request_type: type[Message], method: _Method) -> MethodHandler:
         """Return the handler of a method that needs the caller's credentials too."""
 
-        async def identify(context: Context) -> tuple[Identity, RequestCredentials]:
+        async def identify(context: ServerCall) -> tuple[Identity, RequestCredentials]:
             return await self._authenticate(context), credentials_from_context(context)
 
         async def call(request: Any, caller: tuple[Identity, RequestCredentials]) -> Message:

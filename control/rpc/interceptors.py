@@ -12,14 +12,15 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Any, NoReturn, TypeVar
 
-import grpc
 from google.protobuf.message import DecodeError, Message
 
 from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.tls.assertion import METADATA_KEY
+from holdfast.api.transport.handlers import MethodFunction, MethodHandler, ServiceHandler
 from holdfast.api.transport.servercall import ServerCall
+from holdfast.api.transport.status import AbortError
 from holdfast.api.values import traceparent
 from holdfast.control.access import RequestCredentials
 from holdfast.control.access.impersonation import PREFIX
@@ -34,19 +35,18 @@ from holdfast.control.verbs.flowcontrol.controller import (
 )
 from holdfast.control.verbs.verbs import RequireLeader
 
-Context = grpc.aio.ServicerContext[Any, Any]
-Authenticate = Callable[[Context], Awaitable[Identity]]
+Authenticate = Callable[[ServerCall], Awaitable[Identity]]
 Reply = TypeVar("Reply")
 CallerInfo = TypeVar("CallerInfo")
 
 
-def credentials_from_context(context: Context) -> RequestCredentials:
+def credentials_from_context(context: ServerCall) -> RequestCredentials:
     """Return the credentials that the caller presented."""
     peer_certificates = context.auth_context().get("x509_pem_cert")
     authorization = None
     impersonation: tuple[tuple[str, str], ...] = ()
     # METADATA_KEY is the authorization header, and PREFIX starts the impersonation headers.
-    for key, value in context.invocation_metadata() or ():
+    for key, value in context.invocation_metadata():
         if key == METADATA_KEY or key.startswith(PREFIX):
             text = value if isinstance(value, str) else value.decode(errors="replace")
             if key != METADATA_KEY:
@@ -70,30 +70,30 @@ def context_authenticator(
 
 def unary(
     name: str,
-    authenticate: Callable[[Context], Awaitable[CallerInfo]],
+    authenticate: Callable[[ServerCall], Awaitable[CallerInfo]],
     request_type: type[Message],
     method: Callable[[Any, CallerInfo], Awaitable[Message]],
-) -> grpc.RpcMethodHandler[Any, Any]:
+) -> MethodHandler:
     """Return a handler for `method(request, identity)`.
 
     `name`, like "Resources/Get", is for logs.
     """
     decode = request_decoder(request_type)
 
-    async def handle(data: bytes, context: Context) -> bytes:
+    async def handle(data: bytes, context: ServerCall) -> bytes:
         try:
             request, identity = decode(data), await authenticate(context)
-            for key, value in context.invocation_metadata() or ():
+            for key, value in context.invocation_metadata():
                 if key == traceparent.HEADER:
                     with continue_trace(str(value)):
                         return (await method(request, identity)).SerializeToString()
             return (await method(request, identity)).SerializeToString()
-        except grpc.aio.AbortError:
+        except AbortError:
             raise
         except Exception as error:
             await _abort(context, name, error)
 
-    return grpc.unary_unary_rpc_method_handler(handle)
+    return MethodHandler.unary_unary(handle)
 
 
 def streaming_handler(
@@ -103,61 +103,61 @@ def streaming_handler(
     method: Callable[..., AsyncIterator[bytes]],
     *,
     sends_directly: bool = False,
-) -> grpc.RpcMethodHandler[Any, Any]:
+) -> MethodHandler:
     """Return a handler for a generator `method(request, identity, reauthenticate)`.
 
     The generator yields serialized replies. It can call `reauthenticate()`, because a stream may
     outlive the caller's certificate. With `sends_directly`, it also gets a fourth argument: the
-    call's `write_now` method, or None if the transport has none.
+    call's `write_now` method.
     """
     decode = request_decoder(request_type)
 
-    async def handle(data: bytes, context: Context) -> AsyncIterator[bytes]:
+    async def handle(data: bytes, context: ServerCall) -> AsyncIterator[bytes]:
         try:
             identity = await authenticate(context)
             arguments: list[Any] = [decode(data), identity, lambda: authenticate(context)]
             if sends_directly:
-                arguments.append(getattr(context, "write_now", None))  # grpc.aio has none
+                arguments.append(context.write_now)
             async for reply in method(*arguments):
                 yield reply
                 del reply  # An idle watch would keep it.
-        except grpc.aio.AbortError:
+        except AbortError:
             raise
         except Exception as error:
             await _abort(context, name, error)
 
-    return grpc.unary_stream_rpc_method_handler(handle)
+    return MethodHandler.unary_stream(handle)
 
 
 def bidirectional_handler(
     name: str,
     authenticate: Authenticate,
     message_type: type[Message],
-    method: Callable[[Identity, Context], Awaitable[None]],
-) -> grpc.RpcMethodHandler[Any, Any]:
+    method: Callable[[Identity, ServerCall], Awaitable[None]],
+) -> MethodHandler:
     """Return a handler for `method(identity, stream)`, which reads and writes the stream itself."""
 
-    async def handle(_requests: Any, context: Context) -> None:
+    async def handle(_requests: Any, context: ServerCall) -> None:
         try:
             await method(await authenticate(context), context)
-        except grpc.aio.AbortError:
+        except AbortError:
             raise
         except Exception as error:
             await _abort(context, name, error)
 
-    return grpc.stream_stream_rpc_method_handler(
+    return MethodHandler.stream_stream(
         handle,
-        request_deserializer=request_decoder(message_type),
-        response_serializer=lambda message: message.SerializeToString(),
+        decode=request_decoder(message_type),
+        encode=lambda message: message.SerializeToString(),
     )
 
 
-async def _abort(context: Context, name: str, error: Exception) -> NoReturn:
+async def _abort(context: ServerCall, name: str, error: Exception) -> NoReturn:
     api_error = to_api_error(name, error)
     recording.record_error(api_error)
     try:
         await grpc_status.abort(context, api_error)
-    except grpc.aio.AbortError as abort:
+    except AbortError as abort:
         raise abort from api_error  # `request_meter` reads the cause
 
 
@@ -210,30 +210,18 @@ def request_decoder(message_type: type[Message]) -> Callable[[bytes], Any]:
 
 
 def with_access_monitor(
-    handlers: list[grpc.GenericRpcHandler], monitor: AccessMonitor
-) -> list[grpc.GenericRpcHandler]:
+    handlers: list[ServiceHandler], monitor: AccessMonitor
+) -> list[ServiceHandler]:
     """Wrap the services so that `monitor` ends the streaming calls whose access is revoked."""
-    return [_Monitored(handler, monitor) for handler in handlers]
+    return [handler.intercepted(partial(_monitored, monitor)) for handler in handlers]
 
 
-class _Monitored(grpc.GenericRpcHandler):
-    def __init__(self, inner: grpc.GenericRpcHandler, monitor: AccessMonitor) -> None:
-        self._inner = inner
-        self._monitor = monitor
-
-    def service(self, details: grpc.HandlerCallDetails) -> Any:
-        handler: Any = self._inner.service(details)
-        if handler is None or not handler.response_streaming:
-            return handler
-        if handler.request_streaming:
-            return handler._replace(stream_stream=partial(self._start, handler.stream_stream))
-        return handler._replace(unary_stream=partial(self._start, handler.unary_stream))
-
-    def _start(
-        self, method: Callable[[object, ServerCall], object], request: object, call: ServerCall
-    ) -> object:
+def _monitored(monitor: AccessMonitor, _path: str, handler: MethodHandler) -> MethodFunction:
+    def start(request: object, call: ServerCall) -> object:
         """Return the method's own coroutine or generator, so that no reply passes through here."""
         assert call.task is not None, "the transport calls a method in the call's task"
-        monitored = self._monitor.open(lambda error: call.end(*grpc_status.from_error(error)))
-        call.task.add_done_callback(lambda _: self._monitor.close(monitored))
-        return method(request, call)
+        monitored = monitor.open(lambda error: call.end(*grpc_status.from_error(error)))
+        call.task.add_done_callback(lambda _: monitor.close(monitored))
+        return handler.function(request, call)
+
+    return start if handler.response_streaming else handler.function

@@ -17,18 +17,19 @@ from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from typing import NamedTuple
 
-import grpc
 import h11
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1.node_metrics_pb2 import RelayedBytes
 from holdfast.api.rpc.v1.sessions_pb2 import NodeMetricsRequest
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.access.kubelet_certificates import KubeletCertificates, KubeletEndpoint
 from holdfast.control.access.request_credentials import RequestCredentials, canonical_authorization
 from holdfast.control.audit import recording
 from holdfast.control.audit.auditor import Auditor
-from holdfast.control.rpc.interceptors import Authenticate, Context, bidirectional_handler
+from holdfast.control.rpc.interceptors import Authenticate, bidirectional_handler
 from holdfast.control.sessions.session import DuplexStream
 from holdfast.control.verbs import node_metrics
 from holdfast.control.verbs.errors import to_api_error
@@ -91,14 +92,14 @@ class KubeletRelayService:
         self._open_by_node: Counter[str] = Counter()
         self._pacing = asyncio.Lock()  # Held for work that takes milliseconds of CPU.
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         connect = bidirectional_handler(
             "KubeletRelay/Connect", self._authenticate, RelayedBytes, self._connect
         )
-        return grpc.method_handlers_generic_handler(NAME, {"Connect": connect})
+        return ServiceHandler(NAME, {"Connect": connect})
 
-    async def _connect(self, identity: Identity, context: Context) -> None:
+    async def _connect(self, identity: Identity, context: ServerCall) -> None:
         if not (node := identity.node):
             raise ApiError(Reason.FORBIDDEN, "only nodes may relay connections")
         await self._require()
@@ -115,7 +116,7 @@ class KubeletRelayService:
             if not self._open_by_node[node]:
                 del self._open_by_node[node]
 
-    async def _serve(self, node: str, context: Context) -> None:
+    async def _serve(self, node: str, context: ServerCall) -> None:
         http, certificates = h11.Connection(h11.SERVER), self._access.certificates
         async with asyncio.timeout(FIRST_REQUEST_S):
             if not isinstance(first := await context.read(), RelayedBytes):

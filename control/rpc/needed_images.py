@@ -11,12 +11,11 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api import kinds
 from holdfast.api.client.needed_images import NAMES_MAX, SERVICE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.sessions_pb2 import ImageNames
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.api.values import names
 from holdfast.control.registry.image_references import RESOURCES, images_of
 from holdfast.control.rpc.interceptors import Authenticate, leader_only, unary
@@ -41,11 +40,11 @@ class NeededImagesService:
         self._needed: set[str] = set()
         self._scanned_at = -math.inf
 
-    def handler(self, authenticate: Authenticate, require: RequireLeader) -> grpc.GenericRpcHandler:
+    def handler(self, authenticate: Authenticate, require: RequireLeader) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         method = leader_only(require, self.select)
         call = unary("Images/SelectNeeded", authenticate, ImageNames, method)
-        return grpc.method_handlers_generic_handler(SERVICE, {"SelectNeeded": call})
+        return ServiceHandler(SERVICE, {"SelectNeeded": call})
 
     async def select(self, request: ImageNames, caller: Identity) -> ImageNames:
         """Return the names of the request that an object refers to. Raises ApiError."""

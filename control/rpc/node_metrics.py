@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import grpc
-
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1.node_metrics_pb2 import NodeMetricsReply
 from holdfast.api.rpc.v1.sessions_pb2 import NodeMetricsRequest
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.rpc.interceptors import Authenticate, unary
 from holdfast.control.verbs import node_metrics
 from holdfast.control.verbs.streams import PodStreams
@@ -21,10 +20,10 @@ class NodeMetricsService:
         self._streams = streams
         self._authenticate = authenticate
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         get = unary("NodeMetrics/Get", self._authenticate, NodeMetricsRequest, self._get)
-        return grpc.method_handlers_generic_handler(NAME, {"Get": get})
+        return ServiceHandler(NAME, {"Get": get})
 
     async def _get(self, request: NodeMetricsRequest, identity: Identity) -> NodeMetricsReply:
         gzipped = await node_metrics.fetch(self._streams, request, identity)

@@ -13,11 +13,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1 import overview_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access import authorize
 from holdfast.control.audit import recording
 from holdfast.control.planning import workloads
@@ -77,7 +76,7 @@ class OverviewService:
         self._clock = clock
         self._tracker = planner.suspects
 
-    def handler(self, authenticate: Authenticate) -> grpc.GenericRpcHandler:
+    def handler(self, authenticate: Authenticate) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         handlers = {
             name: streaming_handler(f"Overview/{name}", authenticate, request, method)
@@ -88,7 +87,7 @@ class OverviewService:
                 ("Nodes", wire.OverviewRequest, self.nodes),
             )
         }
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
     def problems(
         self, request: wire.OverviewRequest, identity: Identity, reauthenticate: Reauthenticate

@@ -13,12 +13,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import planning_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access import authorize, decide
 from holdfast.control.access.attributes import AuthorizerCache
 from holdfast.control.cache.served_kinds import by_resource
@@ -68,7 +67,7 @@ class PlanningService:
         self._authenticate = authenticate
         self._require = require
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         authenticate, require = self._authenticate, self._require
         handlers = {
@@ -89,7 +88,7 @@ class PlanningService:
                 ("Drain", wire.DrainRequest, self.drain),
             )
         }
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
     async def why(self, request: wire.WhyRequest, identity: Identity) -> wire.WhyReply:
         """Explain why an object does not work, and what would help."""

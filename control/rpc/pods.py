@@ -11,14 +11,14 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
+from holdfast.api.transport.status import EOF
 from holdfast.control.rpc.interceptors import (
     Authenticate,
-    Context,
     bidirectional_handler,
     streaming_handler,
 )
@@ -36,7 +36,7 @@ class PodsService:
         self._pods = pods
         self._authenticate = authenticate
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         authenticate = self._authenticate
         handlers = {
@@ -49,7 +49,7 @@ class PodsService:
                 "Pods/PortForward", authenticate, wire.PortForwardMessage, self.port_forward
             ),
         }
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
     async def logs(
         self,
@@ -65,19 +65,19 @@ class PodsService:
         finally:
             node_stream.finish()
 
-    async def exec(self, identity: Identity, context: Context) -> None:
+    async def exec(self, identity: Identity, context: ServerCall) -> None:
         """Run a command in a container. The last frame carries its exit code."""
         request = await _request(context, wire.ExecMessage)
         node_stream = await self._pods.open(request, identity)
         await _relay_process(context, node_stream, stdin=request.stdin)
 
-    async def attach(self, identity: Identity, context: Context) -> None:
+    async def attach(self, identity: Identity, context: ServerCall) -> None:
         """Attach to a container's main process. The last frame carries its exit code."""
         request = await _request(context, wire.AttachMessage)
         node_stream = await self._pods.open(request, identity)
         await _relay_process(context, node_stream, stdin=request.stdin)
 
-    async def port_forward(self, identity: Identity, context: Context) -> None:
+    async def port_forward(self, identity: Identity, context: ServerCall) -> None:
         """Forward one connection to a port of a pod."""
         request = await _request(context, wire.PortForwardMessage)
         node_stream = await self._pods.open(request, identity)
@@ -91,21 +91,21 @@ class ImagesService:
         self._streams = streams
         self._authenticate = authenticate
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         call = bidirectional_handler(
             "Images/Import", self._authenticate, wire.ImageImportMessage, self.import_
         )
-        return grpc.method_handlers_generic_handler("holdfast.api.rpc.v1.Images", {"Import": call})
+        return ServiceHandler("holdfast.api.rpc.v1.Images", {"Import": call})
 
-    async def import_(self, identity: Identity, context: Context) -> None:
+    async def import_(self, identity: Identity, context: ServerCall) -> None:
         """Send an image archive to a node's container runtime."""
         request = await _request(context, wire.ImageImportMessage)
         node_stream = await self._streams.open_image_import(request, identity)
         await _relay_process(context, node_stream, stdin=True)
 
 
-async def _relay_process(context: Context, node_stream: DialBackStream, *, stdin: bool) -> None:
+async def _relay_process(context: ServerCall, node_stream: DialBackStream, *, stdin: bool) -> None:
     last = await _relay(context, node_stream, stdin=stdin)
     if last is None or not last.HasField("exit_code"):
         message = f'node "{node_stream.node}" ended the stream without an exit code'
@@ -113,7 +113,7 @@ async def _relay_process(context: Context, node_stream: DialBackStream, *, stdin
 
 
 async def _relay(
-    context: Context, node_stream: DialBackStream, *, stdin: bool
+    context: ServerCall, node_stream: DialBackStream, *, stdin: bool
 ) -> wire.Frame | None:
     """Relay frames in both directions, and return the node's last frame."""
     input_task = asyncio.create_task(_forward_input(context, node_stream, stdin=stdin))
@@ -134,7 +134,7 @@ async def _relay(
         await asyncio.gather(input_task, return_exceptions=True)
 
 
-async def _request(context: Context, message_type: type[Any]) -> Any:
+async def _request(context: ServerCall, message_type: type[Any]) -> Any:
     """Read the request from the stream's first message."""
     message = await read_first(context, "the request is missing")
     if not isinstance(message, message_type) or not message.HasField("request"):
@@ -142,10 +142,10 @@ async def _request(context: Context, message_type: type[Any]) -> Any:
     return message.request
 
 
-async def _forward_input(context: Context, node_stream: DialBackStream, *, stdin: bool) -> None:
+async def _forward_input(context: ServerCall, node_stream: DialBackStream, *, stdin: bool) -> None:
     """Forward the client's input until it ends. `_relay` detects and reports a broken stream."""
     stdin_closed = not stdin
-    while (message := await context.read()) is not grpc.aio.EOF:
+    while (message := await context.read()) is not EOF:
         for frame in _frames_for_node(message.frame):
             if frame.channel != wire.STDIN or not stdin_closed:
                 await node_stream.write(frame)

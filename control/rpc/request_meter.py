@@ -11,13 +11,14 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Any
 
-import grpc
 from google.protobuf.message import DecodeError
 
 from holdfast.api import kinds
 from holdfast.api.errors import CODES, ApiError, Reason, leader_addresses
 from holdfast.api.kinds import Kind
 from holdfast.api.rpc.v1 import resources_pb2 as wire
+from holdfast.api.transport.handlers import MethodFunction, MethodHandler, ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.cache import served_kinds
 from holdfast.control.verbs import request_stats
 from holdfast.control.verbs.request_stats import CONNECT, WATCH, RequestLabels
@@ -40,40 +41,34 @@ _Classify = Callable[[Any], tuple[RequestLabels, bool]]
 
 
 def with_metrics(
-    handlers: list[grpc.GenericRpcHandler], verbs: ApiVerbs, clock: Callable[[], float]
-) -> list[grpc.GenericRpcHandler]:
+    handlers: list[ServiceHandler], verbs: ApiVerbs, clock: Callable[[], float]
+) -> list[ServiceHandler]:
     """Wrap the services so that their calls are counted. `clock` returns monotonic seconds."""
-    return [_MeteredService(handler, verbs, clock) for handler in handlers]
+    meter = _CallMeter(verbs, clock)
+    return [handler.intercepted(meter.intercept) for handler in handlers]
 
 
-class _MeteredService(grpc.GenericRpcHandler):
-    """A gRPC service whose calls are counted."""
+class _CallMeter:
+    """Counts the calls of the gRPC methods that it has wrapped."""
 
-    def __init__(
-        self, inner: grpc.GenericRpcHandler, verbs: ApiVerbs, clock: Callable[[], float]
-    ) -> None:
-        self._inner = inner
+    def __init__(self, verbs: ApiVerbs, clock: Callable[[], float]) -> None:
         self._cache = verbs.cache
         self._stats = verbs.request_stats
         self._clock = clock
 
-    def service(self, details: grpc.HandlerCallDetails) -> Any:
-        handler: Any = self._inner.service(details)
-        if handler is None:
-            return None
-        method = "/" + str(details.method).rpartition(".")[2]
-        is_short = handler.unary_unary is not None and method != "/Resources/Wait"
+    def intercept(self, path: str, handler: MethodHandler) -> MethodFunction:
+        """Return a function that runs the method and counts the call."""
+        method = "/" + path.rpartition(".")[2]
+        is_short = not handler.is_streaming and method != "/Resources/Wait"
         fixed = RequestLabels("POST" if is_short else CONNECT, subresource=method), True
         classify: _Classify = (
             partial(self._classify, *_RESOURCE_METHODS[method])
             if method in _RESOURCE_METHODS
             else lambda _: fixed
         )
-        if handler.unary_unary is not None:
-            return handler._replace(unary_unary=self._coroutine(handler.unary_unary, classify))
-        if handler.unary_stream is not None:
-            return handler._replace(unary_stream=self._generator(handler.unary_stream, classify))
-        return handler._replace(stream_stream=self._coroutine(handler.stream_stream, classify))
+        if handler.response_streaming and not handler.request_streaming:
+            return self._generator(handler.function, classify)
+        return self._coroutine(handler.function, classify)
 
     def _classify(self, verb: str, request_type: Any, data: bytes) -> tuple[RequestLabels, bool]:
         try:
@@ -104,7 +99,7 @@ class _MeteredService(grpc.GenericRpcHandler):
     ) -> Callable[[Any, Any], Awaitable[Any]]:
         stats, clock = self._stats, self._clock
 
-        async def handle(request: Any, context: Any) -> Any:
+        async def handle(request: Any, context: ServerCall) -> Any:
             labels, is_timed = classify(request)
             stats.begin(labels)
             started_at = clock()
@@ -127,7 +122,7 @@ class _MeteredService(grpc.GenericRpcHandler):
     ) -> Callable[[Any, Any], AsyncIterator[bytes]]:
         stats, clock = self._stats, self._clock
 
-        async def handle(request: Any, context: Any) -> AsyncIterator[bytes]:
+        async def handle(request: Any, context: ServerCall) -> AsyncIterator[bytes]:
             labels, _ = classify(request)
             stats.begin(labels)
             started_at = clock()

@@ -10,11 +10,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import Any
 
-import grpc
-
 from holdfast.api import kinds
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.cache.events import EventBatch
 from holdfast.control.cache.watcher import DirectOutput, WriteEncoded
@@ -49,7 +48,7 @@ class ResourcesService:
         self._verbs = verbs
         self._authenticate = authenticate
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         authenticate, verbs = self._authenticate, self._verbs
         list_seats = partial(_list_seats, verbs)
@@ -91,7 +90,7 @@ class ResourcesService:
             handlers["Wait"] = unary(
                 "Resources/Wait", authenticate, resources_pb2.WaitRequest, self._waiter.serve
             )
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
     def _with_wait(self, name: str, method: _Method) -> _Method:
         """Add the `wait_ms` option to a write, outside of flow control so that it holds no seat."""

@@ -10,16 +10,14 @@ import errno
 import ssl
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
-
-import grpc
-from grpc_health.v1 import health_pb2, health_pb2_grpc
-from grpc_health.v1.health import aio as health_aio
-from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
 
 from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError
 from holdfast.api.transport import server as transport
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
+from holdfast.control.rpc.health import HealthService
+from holdfast.control.rpc.reflection import ReflectionService
 
 REQUEST_BYTES_MAX = 4 << 20
 """The largest request. An object is at most 1.5 MiB, and a batch must fit."""
@@ -51,17 +49,17 @@ class ListenError(Exception):
 class ControlGrpcServer:
     """A running gRPC server. `addresses` has its listeners with their actual ports."""
 
-    def __init__(self, server: transport.GrpcServer, health: health_aio.HealthServicer) -> None:
+    def __init__(self, server: transport.GrpcServer, health: HealthService) -> None:
         self.addresses: list[str] = []
         self._server = server
         self._health = health
 
     async def stop(self, grace_s: float = STOP_GRACE_S) -> None:
         """Report NOT_SERVING, give running calls `grace_s` seconds to finish, then cancel them."""
-        await self._health.enter_graceful_shutdown()
+        self._health.shut_down()
         await self._server.stop(grace_s)
 
-    def expel(self, rejection: Callable[[Any], ApiError | None]) -> None:
+    def expel(self, rejection: Callable[[ServerCall], ApiError | None]) -> None:
         """End the streams of callers who have lost access.
 
         `rejection` takes a call's context and returns the error to end it with, or None to keep it.
@@ -78,7 +76,7 @@ class ControlGrpcServer:
 
 async def serve(
     listeners: Sequence[GrpcListener],
-    handlers: Sequence[grpc.GenericRpcHandler],
+    handlers: Sequence[ServiceHandler],
     services: Sequence[str],
 ) -> ControlGrpcServer:
     """Start a server. `services` has the full service names, for health checks and reflection.
@@ -86,15 +84,10 @@ async def serve(
     Raises ListenError if an address cannot be used, and then leaves nothing open.
     """
     server = transport.GrpcServer(BOUNDS)
-    server.add_generic_rpc_handlers(handlers)
-    health = health_aio.HealthServicer()
-    grpc_server: Any = server  # it has all the methods that the generated code calls
-    health_pb2_grpc.add_HealthServicer_to_server(health, grpc_server)
-    health_name = health_pb2.DESCRIPTOR.services_by_name["Health"].full_name
-    names = (*services, health_name, reflection.SERVICE_NAME)
-    reflection_pb2_grpc.add_ServerReflectionServicer_to_server(
-        reflection.aio.ReflectionServicer(names), grpc_server
-    )
+    health = HealthService(services)
+    health_handler = health.handler()
+    reflection = ReflectionService((*services, health_handler.name))
+    server.add_services((*handlers, health_handler, reflection.handler()))
     running = ControlGrpcServer(server, health)
     try:
         for listener in listeners:
@@ -102,8 +95,6 @@ async def serve(
     except BaseException:
         await server.stop()
         raise
-    for name in ("", *services):
-        await health.set(name, health_pb2.HealthCheckResponse.SERVING)
     return running
 
 

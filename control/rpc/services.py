@@ -6,10 +6,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-import grpc
-
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.node_certificates import NodeCertificateLedger
 from holdfast.control.access.revocations import Revocations
 from holdfast.control.planning.readiness.waiter import ReadinessWaiter
@@ -43,7 +42,7 @@ def create_handlers(
     kubelet_access: KubeletAccess,
     dashboard: DashboardAccess | None,
     waiter: ReadinessWaiter | None,
-) -> list[grpc.GenericRpcHandler]:
+) -> list[ServiceHandler]:
     """Return the handlers of all services. `dashboard` is None if that is disabled."""
     authenticate, require, flow_control = guards
     cache, clock = manager.cache, manager.clock
@@ -81,9 +80,9 @@ def create_handlers(
     ]
 
 
-def service_names(handlers: Iterable[Any]) -> list[str]:
+def service_names(handlers: Iterable[ServiceHandler]) -> list[str]:
     """Return the full names of the handlers' services, for health checks and reflection."""
-    return list(dict.fromkeys(handler.service_name() for handler in handlers))
+    return list(dict.fromkeys(handler.name for handler in handlers))
 
 
 def _access_service(

@@ -12,14 +12,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import cast
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
-from holdfast.control.rpc.interceptors import Authenticate, Context, bidirectional_handler, unary
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
+from holdfast.control.rpc.interceptors import Authenticate, bidirectional_handler, unary
 from holdfast.control.sessions.session import PolicyChecker, never_wait
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.streams import CancellableStream, StreamBroker
@@ -57,7 +57,7 @@ class SessionsService:
         self._streams = streams
         self._authenticate = authenticate
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         authenticate = self._authenticate
         handlers = {
@@ -69,9 +69,9 @@ class SessionsService:
                 "Sessions/ReportClone", self._caller, wire.CloneReport, self._report_clone
             ),
         }
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
-    async def _caller(self, context: Context) -> tuple[Identity, str]:
+    async def _caller(self, context: ServerCall) -> tuple[Identity, str]:
         return await self._authenticate(context), _source_address(context)
 
     async def _report_clone(
@@ -84,10 +84,10 @@ class SessionsService:
         self._sessions.report_clone(identity.node, report.address, source)
         return wire.CloneReportReply()
 
-    async def _dial(self, identity: Identity, context: Context) -> None:
+    async def _dial(self, identity: Identity, context: ServerCall) -> None:
         await self._streams.serve_dial(identity, cast(CancellableStream, context))
 
-    async def _open(self, identity: Identity, context: Context) -> None:
+    async def _open(self, identity: Identity, context: ServerCall) -> None:
         async def commit(writes: wire.Writes) -> wire.ControlMessage:
             """Commit a batch from the agent. Return its reply, or its error in `refusal`."""
             caller = await self._authenticate(context)  # an error here ends the session
@@ -104,5 +104,5 @@ class SessionsService:
         await self._sessions.serve(identity, context, commit, self._check_policies, source)
 
 
-def _source_address(context: Context) -> str:
+def _source_address(context: ServerCall) -> str:
     return ip_families.host_of(context.peer().partition(":")[2])

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import grpc
-
 from holdfast.api.rpc.v1 import usage_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.rpc.interceptors import Authenticate, flow_controlled, unary
 from holdfast.control.verbs.flowcontrol.controller import FlowController
@@ -27,11 +26,11 @@ class UsageService:
         self._usage = usage
         self._authenticate = authenticate
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         method = flow_controlled(self._flow_control, self._usage.list, attributes=_attributes)
         handler = unary("Usage/List", self._authenticate, wire.UsageRequest, method)
-        return grpc.method_handlers_generic_handler(NAME, {"List": handler})
+        return ServiceHandler(NAME, {"List": handler})
 
 
 def _attributes(request: wire.UsageRequest) -> AccessAttributes:

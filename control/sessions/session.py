@@ -52,9 +52,9 @@ async def never_wait(_node: str, _check: wire.PolicyCheck) -> str:
 
 
 class DuplexStream(Protocol):
-    """One side of a two-way stream, with the interface of a grpc.aio context.
+    """One side of a two-way stream, with the interface of a `ServerCall`.
 
-    At the end of the stream `read` returns `grpc.aio.EOF` instead of a message.
+    At the end of the stream `read` returns `EOF` instead of a message.
     """
 
     async def read(self) -> Any: ...

@@ -13,11 +13,10 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-import grpc.aio
-
 from holdfast.api.client.leader_stream import follow_leader
 from holdfast.api.rpc.v1 import traffic_pb2_grpc
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogQuery, TrafficMessage, TrafficReport
+from holdfast.api.transport.status import EOF, RpcError
 from holdfast.gateway.metrics.access_log import AccessLog
 from holdfast.gateway.metrics.aggregator import RequestAggregator
 from holdfast.gateway.metrics.log_files import AccessLogFiles
@@ -134,7 +133,7 @@ class TrafficReporter:
             self._spans.add(lines)
 
     async def _run_stream(self, client: Client) -> None:
-        stub: Any = traffic_pb2_grpc.GatewayTrafficStub(client.channel)
+        stub = traffic_pb2_grpc.GatewayTrafficStub(client.channel)
         stream = stub.Report(metadata=client.metadata())
         outbox = self._outbox = asyncio.Queue(OUTBOX_MESSAGES_MAX)
         self._report_due.set()  # A new leader must learn of held requests at once.
@@ -142,7 +141,7 @@ class TrafficReporter:
         sender = asyncio.create_task(_send(outbox, stream))
         searcher = asyncio.create_task(self._answer(queries, outbox))
         try:
-            while (query := await stream.read()) is not grpc.aio.EOF:
+            while (query := await stream.read()) is not EOF:
                 if query.HasField("tracing"):
                     is_on = query.tracing.HasField("ratio")
                     await self._plane.set_trace_ratio(query.tracing.ratio if is_on else None)
@@ -168,7 +167,7 @@ async def _send(outbox: asyncio.Queue[TrafficMessage], stream: Any) -> None:
         message = await outbox.get()
         # A write fails only if the stream has ended. The read reports why, and must not be kept
         # from it by a full outbox.
-        with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        with contextlib.suppress(RpcError, asyncio.InvalidStateError):
             await stream.write(message)
         outbox.task_done()
 

@@ -231,7 +231,7 @@ class PolicyAgent:
             await asyncio.sleep(backoff.next_s(random.random()))  # noqa: S311
 
     async def _run_stream(self, client: Client) -> None:
-        stub: Any = policies_pb2_grpc.PoliciesStub(client.channel)
+        stub = policies_pb2_grpc.PoliciesStub(client.channel)
         address, stream = client.address, stub.Enforce(metadata=client.metadata())
         sender = asyncio.create_task(self._send_reports(stream))
         try:

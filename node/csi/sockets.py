@@ -7,12 +7,10 @@ import struct
 from pathlib import Path
 from typing import Any
 
-import grpc
-import grpc.aio
-
 from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.csi.v1 import registration_pb2 as registration
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.node.csi import layout
 
 CALL_S = 110.0
@@ -38,7 +36,7 @@ class CsiRpcError(Exception):
     @property
     def unimplemented(self) -> bool:
         """Whether the driver does not implement the method."""
-        return bool(self.code == grpc.StatusCode.UNIMPLEMENTED.value[0])
+        return self.code == StatusCode.UNIMPLEMENTED.value
 
 
 def is_known_method(method: str) -> bool:
@@ -60,12 +58,12 @@ class CsiClient:
         """
         path, response_type_name, module = _METHODS[method]
         data = request if isinstance(request, bytes) else request.SerializeToString()
-        rpc: Any = self._channel.unary_unary(path)
+        rpc = self._channel.unary_unary(path)
         try:
             response = await rpc(data, timeout=limit_s)
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             code, details = error.code(), error.details() or error.code().name
-            raise CsiRpcError(code.value[0], details) from None
+            raise CsiRpcError(code.value, details) from None
         return getattr(module, response_type_name).FromString(response)
 
     async def close(self) -> None:

@@ -12,10 +12,8 @@ import contextlib
 import socket
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-import grpc
-import grpc.aio
 import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
@@ -23,8 +21,11 @@ from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2 as wire
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2_grpc as calls
 from holdfast.api.objects.pods.resources import is_extended
 from holdfast.api.tls.credentials import write_private
+from holdfast.api.transport import servicers
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.server import GrpcServer
+from holdfast.api.transport.servercall import ServerCall
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.node.deviceplugins import allocations
 from holdfast.node.deviceplugins.allocations import (
     DeviceAllocation,
@@ -50,7 +51,7 @@ log = structlog.get_logger()
 class DevicePlugin(NamedTuple):
     """A connected device plugin."""
 
-    stub: Any
+    stub: calls.DevicePluginStub
     options: wire.DevicePluginOptions
     channel: GrpcChannel
 
@@ -117,8 +118,9 @@ class DeviceManager:
     @contextlib.asynccontextmanager
     async def _serve_registration(self, directory: Path) -> AsyncIterator[None]:
         await asyncio.to_thread(_prepare_directory, directory)
-        server: Any = GrpcServer()  # The generated code is typed for grpcio only.
-        calls.add_RegistrationServicer_to_server(_Registration(self, directory), server)
+        server = GrpcServer()
+        registration = _Registration(self, directory)
+        server.add_services([servicers.service_handler(wire, "Registration", registration)])
         await server.listen(f"unix:{directory / SOCKET}")
         try:
             yield
@@ -139,13 +141,13 @@ class DeviceManager:
                 f'endpoint "{request.endpoint}" is not a file name in the directory of {SOCKET}'
             )
         address = f"unix:{directory / request.endpoint}"
-        channel: Any = GrpcChannel(address)
-        stub: Any = calls.DevicePluginStub(channel)
+        channel = GrpcChannel(address)
+        stub = calls.DevicePluginStub(channel)
         try:
             options = await stub.GetDevicePluginOptions(
                 wire.Empty(), timeout=CONNECT_S, wait_for_ready=True
             )
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             await channel.close()
             raise ValueError(
                 f"no plugin answers at {request.endpoint}: {error.details()}"
@@ -166,7 +168,7 @@ class DeviceManager:
                 self._on_capacity(self._allocations.capacity())
                 if not is_known:
                     await self._save()
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             log.info("device plugin disconnected", resource=resource, why=error.details())
         finally:
             await plugin.channel.close()
@@ -202,7 +204,7 @@ class DeviceManager:
                         self._allocations.grant(uid, container.name, pending.resource, allocation)
             except DeviceShortage as shortage:
                 problem = str(shortage)
-            except grpc.aio.AioRpcError as error:
+            except RpcError as error:
                 problem = f"rpc error: code = {error.code().name} desc = {error.details()}"
             else:
                 problem = await self._save()
@@ -224,11 +226,11 @@ class DeviceManager:
                 must_include_deviceIDs=pending.reused,
                 allocation_size=pending.number,
             )
-            reply = await plugin.stub.GetPreferredAllocation(
+            answer = await plugin.stub.GetPreferredAllocation(
                 wire.PreferredAllocationRequest(container_requests=[preference]), timeout=CALL_S
             )
             preferred = {
-                name for response in reply.container_responses[:1] for name in response.deviceIDs
+                name for response in answer.container_responses[:1] for name in response.deviceIDs
             }
         chosen = pending.choose(preferred)
         request = wire.ContainerAllocateRequest(devices_ids=chosen)
@@ -253,13 +255,13 @@ class DeviceManager:
                 request = wire.PreStartContainerRequest(devices_ids=grant.devices)
                 try:
                     await plugin.stub.PreStartContainer(request, timeout=CALL_S)
-                except grpc.aio.AioRpcError as error:
+                except RpcError as error:
                     text = f"device plugin PreStartContainer rpc failed with err: {error.details()}"
                     raise ContainerConfigError(text) from None
         return allocations.apply_allocations(spec, (grant.response for grant in grants.values()))
 
 
-class _Registration(calls.RegistrationServicer):
+class _Registration:
     """The Registration service for one directory."""
 
     def __init__(self, devices: DeviceManager, directory: Path) -> None:
@@ -267,7 +269,7 @@ class _Registration(calls.RegistrationServicer):
         self._directory = directory
 
     async def Register(  # noqa: N802  # The name is given by gRPC.
-        self, request: wire.RegisterRequest, context: Any
+        self, request: wire.RegisterRequest, context: ServerCall
     ) -> wire.Empty:
         """Handle a plugin's registration."""
         try:
@@ -278,7 +280,7 @@ class _Registration(calls.RegistrationServicer):
                 resource=request.resource_name,
                 why=str(error),
             )
-            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
+            await context.abort(StatusCode.INVALID_ARGUMENT, str(error))
         return wire.Empty()
 
 

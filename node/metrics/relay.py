@@ -14,12 +14,12 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-import grpc.aio
 import structlog
 
 from holdfast.api.client import Client
 from holdfast.api.rpc.v1 import node_metrics_pb2_grpc
 from holdfast.api.rpc.v1.node_metrics_pb2 import RelayedBytes
+from holdfast.api.transport.status import EOF, RpcError
 from holdfast.system.metrics.kubelet import CHUNK_BYTES_MAX, CONNECTIONS_MAX
 
 CONNECTIONS_PER_CLIENT_MAX = 12
@@ -67,7 +67,7 @@ async def serve(listeners: Iterable[socket.socket], client: Client) -> None:
         nonlocal last_failure
         try:
             await _relay(connection, address, client)
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             if (failure := error.details() or "") != last_failure:
                 log.warning("the leader did not serve the kubelet port", why=failure)
                 last_failure = failure
@@ -103,7 +103,7 @@ async def serve(listeners: Iterable[socket.socket], client: Client) -> None:
 
 
 async def _relay(connection: socket.socket, address: str, client: Client) -> None:
-    """Copy bytes both ways until either side ends the connection. Raises AioRpcError."""
+    """Copy bytes both ways until either side ends the connection. Raises RpcError."""
     loop = asyncio.get_running_loop()
     try:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -113,14 +113,14 @@ async def _relay(connection: socket.socket, address: str, client: Client) -> Non
         return
     if not data:
         return
-    stub: Any = node_metrics_pb2_grpc.KubeletRelayStub(client.channel)
+    stub = node_metrics_pb2_grpc.KubeletRelayStub(client.channel)
     call = stub.Connect(metadata=client.metadata())
     first = RelayedBytes(data=data, client_address=address)
     upload = asyncio.create_task(_upload(connection, call, first))
     try:
         while True:
             async with asyncio.timeout(IDLE_S):
-                if (message := await call.read()) is grpc.aio.EOF:
+                if (message := await call.read()) is EOF:
                     return
                 await loop.sock_sendall(connection, message.data)
     except OSError:

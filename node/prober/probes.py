@@ -10,12 +10,12 @@ import asyncio
 import errno
 import socket
 
-import grpc
 import h11
-from grpc_health.v1 import health_pb2, health_pb2_grpc
+from grpc_health.v1 import health_pb2
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.node.prober.httpget import ProbeRequest, describe_error
 from holdfast.node.specs import environment
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime, RuntimeErrorCode
@@ -167,11 +167,15 @@ def _result_for_error(error: OSError) -> bool | None:
 async def check_grpc_health(address: str, service: str, timeout_s: float) -> str:
     """Return why the service at "host:port" is not serving, or "" if it is."""
     channel = GrpcChannel(address)
-    stub = health_pb2_grpc.HealthStub(channel)
+    check = channel.unary_unary(
+        "/grpc.health.v1.Health/Check",
+        health_pb2.HealthCheckRequest.SerializeToString,
+        health_pb2.HealthCheckResponse.FromString,
+    )
     request = health_pb2.HealthCheckRequest(service=service)
     try:
-        reply = await stub.Check(request, timeout=timeout_s)
-    except grpc.aio.AioRpcError as error:
+        reply = await check(request, timeout=timeout_s)
+    except RpcError as error:
         return _describe_grpc_error(error, timeout_s)
     finally:
         await channel.close()
@@ -184,13 +188,13 @@ async def check_grpc_health(address: str, service: str, timeout_s: float) -> str
     return f'service unhealthy (responded with "{name}")'
 
 
-def _describe_grpc_error(error: grpc.aio.AioRpcError, timeout_s: float) -> str:
-    if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+def _describe_grpc_error(error: RpcError, timeout_s: float) -> str:
+    if error.code() is StatusCode.UNIMPLEMENTED:
         return (
             "error: this server does not implement the grpc health protocol"
             f" (grpc.health.v1.Health): {error.details()}"
         )
-    if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+    if error.code() is StatusCode.DEADLINE_EXCEEDED:
         return f"timeout: health rpc did not complete within {timeout_s:g} s"
     return f"error: health rpc probe failed: {error.code().name}: {error.details()}"
 

@@ -15,14 +15,13 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any
 
-import grpc
-import grpc.aio
 import structlog
 
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason, to_status
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2_grpc
+from holdfast.api.transport.status import RpcError
 from holdfast.node.csi import controller_proxy
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.machine.containers import ContainerRecord, ContainerStage
@@ -48,8 +47,7 @@ log = structlog.get_logger()
 class TicketStream:
     """The node's end of a dialed stream.
 
-    One task (`pump`) does all reads, because in grpc.aio cancelling a read cancels the call and
-    drops the data in flight to the client.
+    One task (`pump`) does all reads, because a call can have only one reader.
     """
 
     def __init__(self, call: Any) -> None:
@@ -103,7 +101,7 @@ async def serve(client: Client, ticket: wire.Ticket, perform: Perform) -> None:
 
     `perform` is cancelled if the client disconnects. An ApiError from it is sent to the client.
     """
-    stub: Any = sessions_pb2_grpc.SessionsStub(client.channel)
+    stub = sessions_pb2_grpc.SessionsStub(client.channel)
     call = stub.Dial(metadata=client.metadata())
     stream = TicketStream(call)
     reading = asyncio.create_task(stream.pump())
@@ -121,7 +119,7 @@ async def serve(client: Client, ticket: wire.Ticket, perform: Perform) -> None:
         await call.done_writing()
         stream.ignore()
         await reading  # Do not cut off data that is still in flight.
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         log.info("stream ended", why=error.details())
     finally:
         call.cancel()

@@ -27,8 +27,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-import grpc
-import grpc.aio
 import structlog
 
 from holdfast.api.client import Client, Outcome, Write
@@ -38,6 +36,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import has_status, parse_status
 from holdfast.api.rpc.v1 import sessions_pb2, sessions_pb2_grpc
 from holdfast.api.rpc.v1.usage_pb2 import Follow
+from holdfast.api.transport.status import EOF, RpcError
 from holdfast.node.uplink._seen_revision import SeenRevision
 from holdfast.system.process.concurrency import TaskSet, wait_for_event
 
@@ -189,7 +188,7 @@ class UplinkSession:
                 welcomed = await self._run_stream()
             except ApiError as error:
                 log.info("no control node is reachable", why=error.message)
-            except grpc.aio.AioRpcError as error:
+            except RpcError as error:
                 rejection = self._client.refusal(error, address)
                 log.info("session ended", node=self._identity.node_name, why=rejection.message)
                 if rejection.reason is Reason.ALREADY_EXISTS:
@@ -408,14 +407,14 @@ class UplinkSession:
             self._sent_at = asyncio.get_running_loop().time()
             try:
                 await stream.write(message)
-            except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+            except (RpcError, asyncio.InvalidStateError):
                 # The reader logs the cause and reconnects.
                 raise ApiError(Reason.UNAVAILABLE, "the session ended") from None
 
     async def _run_stream(self) -> bool:
         """Run one stream from its Hello to its end, and return whether it received a Welcome."""
         loop, address = asyncio.get_running_loop(), self._client.address
-        stub: Any = sessions_pb2_grpc.SessionsStub(self._client.channel)
+        stub = sessions_pb2_grpc.SessionsStub(self._client.channel)
         local_address = await self._client.local_address() if self._hooks.probe else ""
         stream = self._stream = stub.Open(metadata=self._client.metadata())
         heartbeats: asyncio.Task[None] | None = None
@@ -440,7 +439,7 @@ class UplinkSession:
             async with asyncio.timeout(WELCOME_TIMEOUT_S):
                 with self._client.doubted():
                     message = await stream.read()
-            while message is not grpc.aio.EOF:
+            while message is not EOF:
                 self._received_at = loop.time()
                 if message.HasField("welcome"):
                     interval_s = max(0.05, message.welcome.beat_interval_ms / 1000)
@@ -507,12 +506,12 @@ class UplinkSession:
     async def _send_farewell(self, stream: Any) -> None:
         """Send a Farewell, and wait for the stream to close because cancelling would drop it."""
         farewell = sessions_pb2.NodeMessage(farewell=sessions_pb2.Farewell())
-        with contextlib.suppress(TimeoutError, grpc.aio.AioRpcError, asyncio.InvalidStateError):
+        with contextlib.suppress(TimeoutError, RpcError, asyncio.InvalidStateError):
             async with asyncio.timeout(FAREWELL_S):
                 async with self._send_lock:
                     await stream.write(farewell)
                     await stream.done_writing()
-                while await stream.read() is not grpc.aio.EOF:
+                while await stream.read() is not EOF:
                     pass
 
     async def _heartbeat_loop(self, interval_s: float, stream: Any) -> None:

@@ -11,11 +11,10 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 
-import grpc
-import grpc.aio
-
 from holdfast.api.containerd.v1 import snapshots_pb2 as wire
 from holdfast.api.containerd.v1 import snapshots_pb2_grpc
+from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.runtime.interface import ContainerRuntimeError, ImageMount, RuntimeErrorCode
 from holdfast.runtime.processes import NAMESPACE, ContainerdCall
 
@@ -29,7 +28,7 @@ class SnapshotViews:
     `call` awaits a containerd call, and converts a gRPC error into ContainerRuntimeError.
     """
 
-    def __init__(self, channel: grpc.aio.Channel, call: ContainerdCall) -> None:
+    def __init__(self, channel: GrpcChannel, call: ContainerdCall) -> None:
         self._snapshots = snapshots_pb2_grpc.SnapshotsStub(channel)
         self._call = call
 
@@ -43,9 +42,9 @@ class SnapshotViews:
         )
         try:
             reply = await self._snapshots.View(request, metadata=NAMESPACE, timeout=TIMEOUT_S)
-        except grpc.aio.AioRpcError as error:
-            if error.code() is not grpc.StatusCode.ALREADY_EXISTS:
-                is_missing = error.code() is grpc.StatusCode.UNIMPLEMENTED
+        except RpcError as error:
+            if error.code() is not StatusCode.ALREADY_EXISTS:
+                is_missing = error.code() is StatusCode.UNIMPLEMENTED
                 code = RuntimeErrorCode.NOT_SUPPORTED if is_missing else RuntimeErrorCode.FAILED
                 raise ContainerRuntimeError(code, error.details() or error.code().name) from None
             reply = await self._mounts(snapshotter, key)

@@ -15,13 +15,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-import grpc
 import structlog
 
 from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.storage.replicated import DRIVER
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
 from holdfast.api.transport.server import GrpcServer
+from holdfast.api.transport.servercall import ServerCall
+from holdfast.api.transport.status import StatusCode
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.csi import handles
 from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
@@ -49,7 +51,7 @@ log = structlog.get_logger()
 
 
 class _Failure(NamedTuple):
-    code: grpc.StatusCode
+    code: StatusCode
     message: str
 
 
@@ -94,11 +96,8 @@ class ReplicatedDriver:
         server = GrpcServer()
         for service in csi.DESCRIPTOR.services_by_name.values():
             names = set(service.methods_by_name) & {*self._handlers, *self._facts}
-            methods: dict[str, Any] = {
-                name: grpc.unary_unary_rpc_method_handler(partial(self._call, name))
-                for name in names
-            }
-            server.add_registered_method_handlers(service.full_name, methods)
+            methods = {name: MethodHandler.unary_unary(partial(self._call, name)) for name in names}
+            server.add_services([ServiceHandler(service.full_name, methods)])
         await server.listen(f"unix:{socket}")
         try:
             await asyncio.Event().wait()
@@ -106,7 +105,7 @@ class ReplicatedDriver:
             await server.stop(0)
             await cancel_and_wait(*self._tasks)
 
-    async def _call(self, method: str, data: bytes, context: Any) -> bytes:
+    async def _call(self, method: str, data: bytes, context: ServerCall) -> bytes:
         if method in self._facts:
             response = getattr(csi, f"{method}Response")(**self._facts[method])
             return bytes(response.SerializeToString())
@@ -125,7 +124,7 @@ class ReplicatedDriver:
         if operation is None:
             running = [each.method for each in self._operations.values() if not each.task.done()]
             if not is_node and running.count(method) >= OPERATIONS_MAX:
-                return _Failure(grpc.StatusCode.ABORTED, "the storage pool is busy")
+                return _Failure(StatusCode.ABORTED, "the storage pool is busy")
             task = self._tasks.spawn(self._perform(method, request))
             operation = self._operations[key] = _Operation(method, request, task)
             task.add_done_callback(lambda _: self._finish(key))
@@ -133,10 +132,10 @@ class ReplicatedDriver:
             method,
             request,
         ):
-            return _Failure(grpc.StatusCode.ABORTED, f"{operation.method} is still in progress")
+            return _Failure(StatusCode.ABORTED, f"{operation.method} is still in progress")
         await asyncio.wait([operation.task], timeout=WAIT_S)  # noqa: TID251  # One task.
         if not operation.task.done():
-            return _Failure(grpc.StatusCode.ABORTED, f"{method} is still in progress")
+            return _Failure(StatusCode.ABORTED, f"{method} is still in progress")
         self._forget(key, operation)
         return operation.task.result()
 
@@ -159,16 +158,16 @@ class ReplicatedDriver:
                 handles.check_volume(request.volume_id)
             response = await self._handlers[method](request)
         except handles.VolumeRequestError as error:
-            return _Failure(grpc.StatusCode.INVALID_ARGUMENT, str(error))
+            return _Failure(StatusCode.INVALID_ARGUMENT, str(error))
         except (ApiError, EngineError, OSError) as error:
             log.warning("CSI call failed", method=method, subject=subject, why=str(error))
             code = error.code if isinstance(error, EngineError) else 0
             if code == errno.ETIMEDOUT:  # After UNAVAILABLE, the leader would try the next node.
-                return _Failure(grpc.StatusCode.DEADLINE_EXCEEDED, str(error))
+                return _Failure(StatusCode.DEADLINE_EXCEEDED, str(error))
             # For the other methods, NOT_FOUND would mean that there is nothing left to undo.
             if code == errno.ENOENT and method.startswith(("Create", "ControllerPublish")):
-                return _Failure(grpc.StatusCode.NOT_FOUND, str(error))
-            return _Failure(grpc.StatusCode.UNAVAILABLE, str(error))
+                return _Failure(StatusCode.NOT_FOUND, str(error))
+            return _Failure(StatusCode.UNAVAILABLE, str(error))
         took_s = round(time.monotonic() - started_at, 1)
         log.info("CSI call succeeded", method=method, subject=subject, took_s=took_s)
         return b"" if response is None else bytes(response.SerializeToString())

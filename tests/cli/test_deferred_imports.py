@@ -8,8 +8,9 @@ import textwrap
 
 PRELUDE = """
 import sys
-sys.argv[0], __package__ = "holdfast", "holdfast.cli"
-import holdfast.cli
+__package__ = "holdfast.cli"
+import holdfast.cli.deferred_imports
+holdfast.cli.deferred_imports.install()
 """
 
 

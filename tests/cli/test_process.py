@@ -24,7 +24,7 @@ SLOW_TO_LOAD = {
     "prometheus_client",
     "dns",
     "jsonpatch",
-    "grpc._cython",
+    "grpc",
     "google.protobuf.text_format",
     "holdfast.api.features.backups.kinds",
 }
@@ -76,9 +76,9 @@ def test_failed_request_loads_the_deferred_modules(shared_cluster: HollowCluster
 def test_get_imports_no_slow_libraries(shared_cluster: HollowCluster) -> None:
     """`get pods` must finish within half a second, which slow imports would use up."""
     script = (
-        "import sys, json; sys.argv[0] = 'holdfast'\n"
-        "from holdfast.cli.main import cli\n"
-        "try:\n    cli.main(['get', 'pods'])\n"
+        "import sys, json; sys.argv[1:] = ['get', 'pods']\n"
+        "from holdfast.cli.main import main\n"
+        "try:\n    main()\n"
         "except SystemExit:\n    pass\n"
         "print(json.dumps(sorted(sys.modules)), file=sys.stderr)\n"
     )

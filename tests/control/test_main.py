@@ -8,7 +8,7 @@ import socket
 from pathlib import Path
 
 import pytest
-from grpc_health.v1 import health_pb2, health_pb2_grpc
+from grpc_health.v1 import health_pb2
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client
@@ -53,10 +53,14 @@ async def test_all_released_services_are_listed_as_serving(tmp_path: Path) -> No
     async with contextlib.AsyncExitStack() as stack:
         await ControlNode(config, stack).start()
         client = await stack.enter_async_context(Client.connect(kubeconfig.load((file,))))
-        health = health_pb2_grpc.HealthStub(client.channel)
+        check = client.channel.unary_unary(
+            "/grpc.health.v1.Health/Check",
+            health_pb2.HealthCheckRequest.SerializeToString,
+            health_pb2.HealthCheckResponse.FromString,
+        )
         for service in RELEASED_SERVICES.split():
             name = f"holdfast.api.rpc.v1.{service}"
-            reply = await health.Check(health_pb2.HealthCheckRequest(service=name))
+            reply = await check(health_pb2.HealthCheckRequest(service=name))
             assert reply.status == reply.SERVING
 
 

@@ -7,11 +7,10 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Any
 
-import grpc
-
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1.gateways_pb2 import GatewayReport, RoutingUpdate
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.api.transport.server import GrpcServer
 from holdfast.control.rpc.interceptors import bidirectional_handler
 
@@ -62,8 +61,8 @@ async def scripted_leader(tls: Any = None) -> AsyncIterator[ScriptedLeader]:
 
     leader, server = ScriptedLeader(), GrpcServer()
     serve = bidirectional_handler("Gateways/Serve", authenticate, GatewayReport, leader.serve)
-    service = grpc.method_handlers_generic_handler("holdfast.api.rpc.v1.Gateways", {"Serve": serve})
-    server.add_generic_rpc_handlers([service])
+    service = ServiceHandler("holdfast.api.rpc.v1.Gateways", {"Serve": serve})
+    server.add_services([service])
     leader.address = await server.listen("127.0.0.1:0", tls)
     try:
         yield leader

@@ -13,8 +13,9 @@ import pytest
 
 from holdfast.api.client import Endpoint, Event, EventType
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.rpc.v1 import resources_pb2, resources_pb2_grpc
+from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.api.tls import credentials
+from holdfast.api.transport import servicers
 from holdfast.api.transport.server import GrpcServer
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.access.listeners import ServerCertificate
@@ -26,7 +27,7 @@ from tests.netproxy.dns.zones import example_state
 from tests.support.async_waiting import until
 
 
-class FakeResourcesService(resources_pb2_grpc.ResourcesServicer):
+class FakeResourcesService:
     """A fake API server that holds only Services. Each watch gets all of them, then the changes."""
 
     def __init__(self) -> None:
@@ -68,7 +69,9 @@ class InformerHarness:
         )
         self.directory = directory / "credentials"
         self.server: Any = GrpcServer()
-        resources_pb2_grpc.add_ResourcesServicer_to_server(self.control, self.server)
+        self.server.add_services(
+            [servicers.service_handler(resources_pb2, "Resources", self.control)]
+        )
         self.address = ""
         self.state = example_state()
         self.changes = asyncio.Event()

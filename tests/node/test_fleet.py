@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from contextlib import AsyncExitStack
 
-import grpc
 import pytest
 
 from holdfast.api import kubeconfig
@@ -19,6 +18,7 @@ from holdfast.api.rpc.v1 import (
     sessions_pb2,
     sessions_pb2_grpc,
 )
+from holdfast.api.transport.status import RpcError
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.node import main
@@ -101,7 +101,7 @@ async def test_pod_lifecycle_on_hollow_nodes(cluster):
 
     request = sessions_pb2.LogsRequest(namespace="default", pod="web-0", container="main")
     call = sessions_pb2_grpc.PodsStub(cluster.channel).Logs(request)
-    with pytest.raises(grpc.aio.AioRpcError, match="have no logs"):
+    with pytest.raises(RpcError, match="have no logs"):
         await call.read()
 
     async def has_events():

@@ -13,16 +13,17 @@ import grpc
 import pytest
 
 from holdfast.api.cri.v1 import cri_pb2 as cri
-from holdfast.api.cri.v1 import cri_pb2_grpc
+from holdfast.api.transport import servicers
 from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
+from tests.support import grpcio
 
 
 @asynccontextmanager
 async def _runtime(service: Any, directory: Path) -> AsyncIterator[CriRuntime]:
     """Yield a CRI client connected to a server with the given service."""
-    server = grpc.aio.server()
-    cri_pb2_grpc.add_RuntimeServiceServicer_to_server(service, server)
+    handler = servicers.service_handler(cri, "RuntimeService", service)
+    server = grpc.aio.server(handlers=[grpcio.generic_handler(handler)])
     server.add_insecure_port(f"unix:{directory}/c.sock")
     await server.start()
     runtime = CriRuntime(directory / "c.sock")
@@ -33,7 +34,7 @@ async def _runtime(service: Any, directory: Path) -> AsyncIterator[CriRuntime]:
         await server.stop(None)
 
 
-class FailingStopService(cri_pb2_grpc.RuntimeServiceServicer):
+class FailingStopService:
     """A CRI service that fails a given number of StopPodSandbox calls. `asked` counts all calls."""
 
     def __init__(self, rejections: int) -> None:
@@ -62,7 +63,7 @@ async def test_failed_sandbox_stop_is_retried_once(
     assert service.asked == min(refusals + 1, 2)
 
 
-class StalledExecService(cri_pb2_grpc.RuntimeServiceServicer):
+class StalledExecService:
     """A CRI service whose ExecSync never returns, and whose Version works if `is_healthy`."""
 
     def __init__(self, is_healthy: bool) -> None:
@@ -91,7 +92,7 @@ async def test_an_exec_that_never_returns_times_out_only_if_containerd_is_health
     assert raised.value.code is code
 
 
-class VanishingSandboxService(cri_pb2_grpc.RuntimeServiceServicer):
+class VanishingSandboxService:
     """A CRI service with one sandbox, which disappears right after it is listed."""
 
     def __init__(self, state: Path) -> None:

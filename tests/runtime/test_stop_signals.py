@@ -7,10 +7,10 @@ import signal
 from pathlib import Path
 from typing import Any
 
-import grpc.aio
 import pytest
 
 from holdfast.api.objects.pods.probes import SIGNALS
+from holdfast.api.transport.channel import GrpcChannel
 from holdfast.runtime.processes import TaskService, signal_number
 
 SCRIPT = "trap 'echo int; sleep 0.2; exit 3' INT; echo up; while :; do sleep 0.01; done"
@@ -21,7 +21,7 @@ async def _fail_if_called(call: Any) -> Any:
 
 
 async def test_process_is_signalled_once_and_waited_for(tmp_path: Path) -> None:
-    channel = grpc.aio.insecure_channel("unix:/nowhere")
+    channel = GrpcChannel("unix:/nowhere")
     processes = TaskService(channel, tmp_path, _fail_if_called)
     process = await asyncio.create_subprocess_exec(
         "sh", "-c", SCRIPT, stdout=asyncio.subprocess.PIPE

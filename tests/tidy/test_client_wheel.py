@@ -32,7 +32,7 @@ LATE_IMPORTS = {
 }
 """Imports inside functions that only a control node, or an administrator's task, reaches."""
 STANDARD = {*sys.stdlib_module_names, "compression"}  # Python 3.14 has added the latter.
-AVAILABLE = (*client_wheel.LIBRARIES.values(), "grpc", "holdfast")
+AVAILABLE = (*client_wheel.LIBRARIES.values(), "holdfast")
 ADVICE = "avoid these imports, or add to bundle/client_wheel.py, which must stay under 50 MB:"
 
 

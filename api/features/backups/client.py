@@ -10,14 +10,13 @@ import json
 from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING, Any
 
-import grpc
-
 from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.backups import backups
 from holdfast.api.rpc.v1 import backups_pb2 as wire
 from holdfast.api.rpc.v1.backups_pb2_grpc import BackupsStub
+from holdfast.api.transport.status import RpcError
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -86,7 +85,7 @@ async def _stream(client: Client, method: str, request: Message) -> AsyncGenerat
             async for reply in call:
                 has_replied = True
                 yield reply
-        except grpc.aio.AioRpcError as rpc_error:
+        except RpcError as rpc_error:
             error = client.refusal(rpc_error, address)
             if has_replied or error.reason not in _TRANSIENT or attempt == ATTEMPTS_MAX:
                 raise error from None

@@ -12,14 +12,13 @@ import fcntl
 import os
 from typing import TYPE_CHECKING, BinaryIO
 
-import grpc
-
 from holdfast.api import grpc_status
 from holdfast.api.backup.format import MAGIC
 from holdfast.api.backup.reader import BackupSummary, CorruptBackupError, summarize
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.api.tls.credentials import write_private
+from holdfast.api.transport.status import RpcError
 from holdfast.cli.progress import StatusLine
 from holdfast.system.files import atomic_files
 from holdfast.system.text.phrases import size_text
@@ -109,7 +108,7 @@ async def _chunks(client: Client, *, key_apart: bool) -> AsyncIterator[cluster_p
     try:
         async for reply in call:
             yield reply
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         if grpc_status.has_status(error):
             raise grpc_status.from_rpc_error(error) from None
         message = f"lost the connection to {client.address}: no backup was saved, try again"

@@ -8,7 +8,6 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 import click
-import grpc
 
 from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason
@@ -16,6 +15,7 @@ from holdfast.api.objects.rules.hpa import ROUTE_RESOURCES
 from holdfast.api.rpc.v1 import traffic_pb2_grpc
 from holdfast.api.rpc.v1.gateways_pb2 import RouteOwner
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogLine, AccessLogRequest
+from holdfast.api.transport.status import RpcError
 from holdfast.cli import terminal
 from holdfast.cli.streams import incomplete_logs
 
@@ -67,7 +67,7 @@ async def print_log(client: Client, route: RouteOwner, opts: dict[str, Any]) -> 
             bytes_left -= len(data)
             if not bytes_left:
                 return
-    except grpc.aio.AioRpcError as error:
+    except RpcError as error:
         raise grpc_status.from_rpc_error(error) from None
     finally:
         call.cancel()

@@ -17,7 +17,6 @@ import zlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any
 
-import grpc
 import orjson
 
 from holdfast.api import grpc_status
@@ -26,6 +25,7 @@ from holdfast.api.features.images import images, oci
 from holdfast.api.images.v1.images_pb2 import ImageBlob, StoredImage
 from holdfast.api.rpc.v1 import image_store_pb2 as wire
 from holdfast.api.rpc.v1.image_store_pb2_grpc import ImageStoreStub
+from holdfast.api.transport.status import RpcError
 from holdfast.cli import session
 from holdfast.cli.features.images.archives import ArchivedImage, ImageArchive
 from holdfast.cli.progress import StatusLine
@@ -177,7 +177,7 @@ class ImagePusher:
             while piece := await uninterrupted(asyncio.to_thread(next, pieces, b"")):
                 yield piece
 
-        stub: Any = ImageStoreStub(self._client.channel)
+        stub = ImageStoreStub(self._client.channel)
         call, checksum, size = stub.WriteBlob(metadata=self._client.metadata()), hashlib.sha256(), 0
         try:
             await call.write(wire.BlobChunk(namespace=self._namespace))
@@ -190,7 +190,7 @@ class ImagePusher:
             with contextlib.suppress(asyncio.InvalidStateError):  # It has already succeeded.
                 await call.write(wire.BlobChunk(digest=digest))
             await call.read()
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             if grpc_status.has_status(error):
                 raise grpc_status.from_rpc_error(error) from None
             message = f"the push to {self._client.address} was interrupted: run the command again"

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api.errors import not_found
 from holdfast.api.features.alerts.alerts import ALERTS, RECEIVERS
 from holdfast.api.rpc.v1.alerts_pb2 import TestReceiverReply, TestReceiverRequest
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access import authorize
 from holdfast.control.audit import recording
 from holdfast.control.informer import wait_until
@@ -37,12 +36,10 @@ class _OnDemand:
         if self.loaded:
             await self.loaded.courier.stop()
 
-    def services(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def services(self, rpc: RpcGuards) -> Iterator[ServiceHandler]:
         method = leader_only(rpc.require, self._test)
         handler = unary("Alerts/TestReceiver", rpc.authenticate, TestReceiverRequest, method)
-        yield grpc.method_handlers_generic_handler(
-            "holdfast.api.rpc.v1.Alerts", {"TestReceiver": handler}
-        )
+        yield ServiceHandler("holdfast.api.rpc.v1.Alerts", {"TestReceiver": handler})
 
     async def _test(self, request: TestReceiverRequest, caller: Identity) -> TestReceiverReply:
         cache, audience = self._manager.cache, request.namespace

@@ -11,12 +11,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Any
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups.backups import BACKUPS
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import cluster_pb2
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access import authorize
 from holdfast.control.access.ca import CertificateAuthority
 from holdfast.control.cache import Cache
@@ -47,11 +46,11 @@ class BackupService:
         self._authenticate = authenticate
         self._running = 0
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register next to that of the service's other methods."""
         request = cluster_pb2.BackupRequest
         method = streaming_handler("Cluster/Backup", self._authenticate, request, self.backup)
-        return grpc.method_handlers_generic_handler(NAME, {"Backup": method})
+        return ServiceHandler(NAME, {"Backup": method})
 
     async def backup(
         self,

@@ -8,10 +8,9 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import grpc
-
 from holdfast.api.backups.v1.backups_pb2 import BackupSpec
 from holdfast.api.rpc.v1 import backups_pb2 as wire
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
 from holdfast.control.features.backups.team_backups import TeamBackups
 from holdfast.control.rpc.interceptors import (
     Authenticate,
@@ -53,7 +52,7 @@ class RepositoryBackupsService:
 
     def handler(
         self, authenticate: Authenticate, require: RequireLeader, flow_control: FlowController
-    ) -> grpc.GenericRpcHandler:
+    ) -> ServiceHandler:
         """Return the handler to register with the gRPC server.
 
         A call holds its seat only until its first reply, so a slow reader holds none.
@@ -63,7 +62,7 @@ class RepositoryBackupsService:
             name: str,
             request_type: type[Message],
             replies: Callable[[Any, Identity], AsyncGenerator[Message, None]],
-        ) -> grpc.RpcMethodHandler[Any, Any]:
+        ) -> MethodHandler:
             async def stream(request: Any, caller: Identity, _: object) -> AsyncIterator[bytes]:
                 await require()
                 with (
@@ -79,7 +78,7 @@ class RepositoryBackupsService:
 
         def for_team(
             name: str, request_type: type[Message], call: Callable[[Any, Identity], Awaitable[Any]]
-        ) -> grpc.RpcMethodHandler[Any, Any]:
+        ) -> MethodHandler:
             guarded = flow_controlled(flow_control, leader_only(require, call))
             return unary(f"Backups/{name}", authenticate, request_type, guarded)
 
@@ -108,4 +107,4 @@ class RepositoryBackupsService:
                 "Verify", wire.BackupVerifyRequest, lambda *call: self._reader.verify(*call)
             ),
         }
-        return grpc.method_handlers_generic_handler(NAME, methods)
+        return ServiceHandler(NAME, methods)

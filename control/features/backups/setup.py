@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-import grpc
 from prometheus_client.metrics_core import Metric
 
 from holdfast.api.images.v1.images_pb2 import StoredImage
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cluster.manager import (
     ControlManager,
     RpcGuards,
@@ -60,7 +60,7 @@ def add_components(manager: ControlManager, agents: VolumeAgents) -> BackupCompo
     return backups
 
 
-def services(manager: ControlManager, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+def services(manager: ControlManager, rpc: RpcGuards) -> Iterator[ServiceHandler]:
     """Yield the handlers that save the cluster's state and that read repositories."""
     cache, clock, stored = manager.cache, manager.clock, manager.encryption.stored
     yield BackupService(stored, cache, manager.ca, rpc.authenticate, clock).handler()

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import grpc
-
 from holdfast.api.features.builtin_objects import SERVICE
 from holdfast.api.rpc.v1.builtin_objects_pb2 import RestoreBuiltinsRequest
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cluster.manager import ControlManager, RpcGuards
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.features.builtin_objects.keeper import BuiltinObjectsController
@@ -26,11 +25,11 @@ def register(manager: ControlManager) -> None:
         """Return the shipped CRDs. Features that register later may add theirs."""
         return [*(item for item in manager.hooks.crds if isinstance(item, CrdBundle)), MCS_API]
 
-    def services(rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def services(rpc: RpcGuards) -> Iterator[ServiceHandler]:
         service = BuiltinObjectsService(manager.cache, manager.registry, bundles())
         restore = leader_only(rpc.require, service.restore)
         handler = unary("BuiltinObjects/Restore", rpc.authenticate, RestoreBuiltinsRequest, restore)
-        yield grpc.method_handlers_generic_handler(SERVICE, {"Restore": handler})
+        yield ServiceHandler(SERVICE, {"Restore": handler})
 
     keeper = ControllerRegistration(
         create=lambda _: BuiltinObjectsController(required_objects(manager.registry.ranges)),

@@ -9,11 +9,10 @@ import math
 from collections.abc import Callable
 from functools import lru_cache
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import changes_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access import authorize, decide
 from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.audit import recording
@@ -43,7 +42,7 @@ class ChangeHistoryService:
 
     def handler(
         self, authenticate: Authenticate, require: RequireLeader, flow_control: FlowController
-    ) -> grpc.GenericRpcHandler:
+    ) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         method = flow_controlled(flow_control, self.list, lambda _: SEATS_MAX, _attributes)
         handler = unary(
@@ -52,7 +51,7 @@ class ChangeHistoryService:
             wire.ChangeHistoryRequest,
             leader_only(require, method),
         )
-        return grpc.method_handlers_generic_handler(NAME, {"List": handler})
+        return ServiceHandler(NAME, {"List": handler})
 
     async def list(
         self, request: wire.ChangeHistoryRequest, identity: Identity

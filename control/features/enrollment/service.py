@@ -11,7 +11,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import grpc
 import orjson
 import structlog
 
@@ -22,6 +21,7 @@ from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.enrollment import cluster_settings
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import enrollment_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.join_limiter import JoinRateLimiter
 from holdfast.control.config import RAFT_STORE
 from holdfast.control.rpc.access import address_of, peer_identity
@@ -49,7 +49,7 @@ class EnrollmentService:
         self._leaving: set[str] = set()
         self._deletions = TaskSet()
 
-    def handler(self, rpc: RpcGuards) -> grpc.GenericRpcHandler:
+    def handler(self, rpc: RpcGuards) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         methods: tuple[tuple[str, Any, Any, Callable[..., Any]], ...] = (
             ("Describe", peer_identity, wire.EnrollmentRequest, self.describe),
@@ -60,7 +60,7 @@ class EnrollmentService:
             name: unary(f"Enrollment/{name}", identify, request, leader_only(rpc.require, method))
             for name, identify, request, method in methods
         }
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
     async def describe(
         self, request: wire.EnrollmentRequest, caller: Identity

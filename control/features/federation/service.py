@@ -12,7 +12,6 @@ import hashlib
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
-import grpc
 import structlog
 
 from holdfast.api.errors import ApiError, Reason
@@ -20,6 +19,8 @@ from holdfast.api.features.federation import federation
 from holdfast.api.features.federation.rules import is_endpoint
 from holdfast.api.identity import Identity, federation_member_name
 from holdfast.api.rpc.v1 import federation_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.access import authorize
 from holdfast.control.access.authentication import bearer_token
 from holdfast.control.access.join_limiter import JoinRateLimiter
@@ -28,7 +29,6 @@ from holdfast.control.features.federation.federation_tokens import MemberTokenVe
 from holdfast.control.rpc.access import peer_identity
 from holdfast.control.rpc.interceptors import (
     Authenticate,
-    Context,
     credentials_from_context,
     flow_controlled,
     leader_only,
@@ -68,7 +68,7 @@ class FederationService:
 
     def handler(
         self, authenticate: Authenticate, require: RequireLeader, flow_control: FlowController
-    ) -> grpc.GenericRpcHandler:
+    ) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         membership, authorized = self._membership, self._authorized
         methods: tuple[tuple[str, Any, Any], ...] = (
@@ -95,7 +95,7 @@ class FederationService:
         handlers["Heartbeat"] = unary(
             "Federation/Heartbeat", _token, wire.FederationHeartbeatRequest, self._heartbeat
         )
-        return grpc.method_handlers_generic_handler(NAME, handlers)
+        return ServiceHandler(NAME, handlers)
 
     def _authorized(
         self, method: Callable[[Any], Awaitable[Any]]
@@ -167,5 +167,5 @@ class FederationService:
         return self._reports[with_members]
 
 
-async def _token(context: Context) -> str:
+async def _token(context: ServerCall) -> str:
     return bearer_token(credentials_from_context(context))

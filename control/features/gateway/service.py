@@ -5,12 +5,12 @@
 
 from __future__ import annotations
 
-import grpc
-
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import gateways_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.features.gateway.distributor import RoutingDistributor
-from holdfast.control.rpc.interceptors import Authenticate, Context, bidirectional_handler
+from holdfast.control.rpc.interceptors import Authenticate, bidirectional_handler
 from holdfast.control.verbs.verbs import RequireLeader, always_leader
 
 NAME = "holdfast.api.rpc.v1.Gateways"
@@ -30,13 +30,13 @@ class GatewaysService:
         self._authenticate = authenticate
         self._require = require
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         serve = bidirectional_handler(
             "Gateways/Serve", self._authenticate, wire.GatewayReport, self._serve
         )
-        return grpc.method_handlers_generic_handler(NAME, {"Serve": serve})
+        return ServiceHandler(NAME, {"Serve": serve})
 
-    async def _serve(self, identity: Identity, context: Context) -> None:
+    async def _serve(self, identity: Identity, context: ServerCall) -> None:
         await self._require()
         await self._routing.serve(identity, context)

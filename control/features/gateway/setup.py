@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
-import grpc
 from prometheus_client.metrics_core import Metric
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.rpc.v1.planning_pb2 import ConnectionReply, UrlRequest
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cluster.manager import (
     ControllerInputs,
     ControlManager,
@@ -97,7 +97,7 @@ def add(
         manager.sessions.observe_pod_metrics(traffic.on_pod_metrics)
         return traffic.lead(wake_workloads, runner.deliver_requests)
 
-    def services(rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def services(rpc: RpcGuards) -> Iterator[ServiceHandler]:
         yield GatewaysService(routing, rpc.authenticate, rpc.require).handler()
         yield from TrafficServices(traffic, cache, *rpc, clock).handlers()
 

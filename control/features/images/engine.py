@@ -18,9 +18,8 @@ import os
 import subprocess
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
-import grpc
 from google.protobuf.empty_pb2 import Empty
 
 from holdfast.api.containerd.v1 import content_pb2 as content
@@ -29,6 +28,7 @@ from holdfast.api.containerd.v1.namespaces_pb2_grpc import NamespacesStub
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.images.images import CHUNK_BYTES, STORE_UNUSABLE
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.system.packages import installed_programs, outside_programs
 
 CALL_S = 60.0
@@ -73,7 +73,7 @@ class ContentEngine:
     async def scopes(self) -> list[str]:
         """Return the scopes that have been written to."""
         async with self._channel() as channel:
-            reply = await cast("Any", NamespacesStub(channel)).List(Empty(), timeout=CALL_S)
+            reply = await NamespacesStub(channel).List(Empty(), timeout=CALL_S)
         return [item.name for item in reply.namespaces]
 
     async def blobs(self, scope: str) -> dict[str, int]:
@@ -113,7 +113,7 @@ class ContentEngine:
                 yield writer
             finally:
                 try:  # containerd locks the upload until the call has ended.
-                    with contextlib.suppress(grpc.aio.AioRpcError, TimeoutError):
+                    with contextlib.suppress(RpcError, TimeoutError):
                         await call.done_writing()
                         await asyncio.wait_for(call.ended(), CALL_S)
                 finally:
@@ -159,10 +159,10 @@ class ContentEngine:
                     raise self._unusable(error.strerror) from None
         try:
             yield self._running[1]
-        except grpc.aio.AioRpcError as error:
-            if error.code() is grpc.StatusCode.NOT_FOUND:
+        except RpcError as error:
+            if error.code() is StatusCode.NOT_FOUND:
                 raise ApiError(Reason.NOT_FOUND, NO_SUCH_BLOB) from None
-            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+            if error.code() is StatusCode.UNIMPLEMENTED:
                 self._running = None  # containerd runs on without the plugins that failed to load.
                 raise self._unusable("containerd cannot open its files there") from None
             raise self._unusable(error.details()) from None
@@ -199,7 +199,7 @@ class ContentEngine:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CALL_S):
                 while child.returncode is None:
-                    with contextlib.suppress(grpc.aio.AioRpcError):
+                    with contextlib.suppress(RpcError):
                         await channel.connect()
                         return child, channel
                     await asyncio.sleep(0.05)
@@ -231,10 +231,10 @@ class UploadWriter:
         )
         try:
             await self.send(request)
-        except grpc.aio.AioRpcError as error:
-            if error.code() is grpc.StatusCode.FAILED_PRECONDITION:
+        except RpcError as error:
+            if error.code() is StatusCode.FAILED_PRECONDITION:
                 return False
-            if error.code() is not grpc.StatusCode.ALREADY_EXISTS:
+            if error.code() is not StatusCode.ALREADY_EXISTS:
                 raise
         return True
 

@@ -5,10 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
-
-import grpc
 
 from holdfast.api import grpc_status
 from holdfast.api.errors import ApiError, Reason, tolerating
@@ -16,6 +14,7 @@ from holdfast.api.features.images.images import TRANSFER_S
 from holdfast.api.rpc.v1.image_store_pb2 import BlobChunk, BlobDigests
 from holdfast.api.rpc.v1.image_store_pb2_grpc import ImageStoreStub
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError
 from holdfast.control.cluster.peers import PeerCredentials
 from holdfast.control.features.images.store import BlobStore
 from holdfast.control.store.replicated.members import MemberRole, RaftMember
@@ -97,7 +96,7 @@ class BlobReplicator:
                 return
         raise ApiError(Reason.CONFLICT, f"too few control nodes can keep the image: {max(results)}")
 
-    async def _copy(self, stub: Any, namespace: str, digest: str) -> None:
+    async def _copy(self, stub: ImageStoreStub, namespace: str, digest: str) -> None:
         request = BlobChunk(namespace=namespace, digest=digest)
 
         async def chunks(data: bytes) -> AsyncIterator[bytes | str]:
@@ -110,7 +109,7 @@ class BlobReplicator:
         async def read() -> bytes:
             try:
                 return bytes((await stub.ReadBlob(request, timeout=CHUNK_S)).data)
-            except grpc.aio.AioRpcError as error:
+            except RpcError as error:
                 reason = Reason.NOT_FOUND if grpc_status.has_status(error) else Reason.UNAVAILABLE
                 raise ApiError(reason, str(error.details())) from None
 
@@ -126,10 +125,10 @@ class BlobReplicator:
             try:
                 try:
                     await asyncio.wait_for(channel.connect(), CONNECT_S)
-                except (TimeoutError, grpc.aio.AioRpcError):
+                except (TimeoutError, RpcError):
                     continue
-                yield ImageStoreStub(cast("grpc.aio.Channel", channel))
-            except grpc.aio.AioRpcError as error:
+                yield ImageStoreStub(channel)
+            except RpcError as error:
                 message = f"{member.name}: {grpc_status.from_rpc_error(error).message}"
                 raise ApiError(Reason.UNAVAILABLE, message) from None
             else:

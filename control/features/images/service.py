@@ -8,19 +8,19 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
 from holdfast.api.identity import MEMBERS, Identity
 from holdfast.api.images.v1.images_pb2 import StoredImage
 from holdfast.api.rpc.v1 import image_store_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.api.values import names
 from holdfast.control.features.images import policy
 from holdfast.control.features.images.node_pulls import NodePuller
 from holdfast.control.informer import wait_until
 from holdfast.control.registry import image_references
-from holdfast.control.rpc.interceptors import Context, bidirectional_handler, leader_only, unary
+from holdfast.control.rpc.interceptors import bidirectional_handler, leader_only, unary
 
 if TYPE_CHECKING:
     from holdfast.control.cluster.manager import RpcGuards
@@ -40,7 +40,7 @@ class ImageStoreService:
         self._manager = component.manager
         self._cache = component.manager.cache
 
-    def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def handlers(self, rpc: RpcGuards) -> Iterator[ServiceHandler]:
         """Yield the handler to register with the gRPC server."""
         pull_on_leader = leader_only(rpc.require, self._pull)
         puller = NodePuller(self._manager)
@@ -64,7 +64,7 @@ class ImageStoreService:
         methods["WriteBlob"] = bidirectional_handler(
             "ImageStore/WriteBlob", rpc.authenticate, wire.BlobChunk, self._write_blob
         )
-        yield grpc.method_handlers_generic_handler(images.SERVICE, methods)
+        yield ServiceHandler(images.SERVICE, methods)
 
     async def _find_missing(self, request: wire.BlobDigests, caller: Identity) -> wire.MissingBlobs:
         policy.require(self._cache, caller, "create", request.namespace)
@@ -76,7 +76,7 @@ class ImageStoreService:
                 architectures=[name for name, _ in counts.most_common() if name],
             )
 
-    async def _write_blob(self, caller: Identity, stream: Context) -> None:
+    async def _write_blob(self, caller: Identity, stream: ServerCall) -> None:
         first = await _receive(stream)
         policy.require(self._cache, caller, "create", first.namespace)
 
@@ -172,7 +172,7 @@ class ImageStoreService:
         )
 
 
-async def _receive(stream: Context) -> wire.BlobChunk:
+async def _receive(stream: ServerCall) -> wire.BlobChunk:
     try:
         async with asyncio.timeout(STALL_S):
             chunk = await stream.read()

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import grpc
-
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cluster.manager import (
     ControlManager,
     RpcGuards,
@@ -20,7 +19,7 @@ NAME = "holdfast.api.rpc.v1.LogSearch"
 def register(manager: ControlManager) -> None:
     """Add the LogSearch service."""
 
-    def services(rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def services(rpc: RpcGuards) -> Iterator[ServiceHandler]:
         cache = manager.cache
         nodes = ClusterLogNodes(cache, manager.sessions, manager.streams)
         searches = LogSearchHandler(cache, nodes, rpc.require, rpc.flow_control, manager.clock)
@@ -36,9 +35,9 @@ class LogSearchService:
         self._searches = searches
         self._authenticate = authenticate
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         search = streaming_handler(
             "LogSearch/Search", self._authenticate, wire.LogSearchRequest, self._searches.search
         )
-        return grpc.method_handlers_generic_handler(NAME, {"Search": search})
+        return ServiceHandler(NAME, {"Search": search})

@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.machines import machines, reporter
 from holdfast.api.features.machines.host import HostObserver
 from holdfast.api.identity import MEMBERS, Identity, for_member
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport, MachineReportReply
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cluster.manager import ControlManager, LeaderTerm, RpcGuards
 from holdfast.control.features.machines.leader_link import MachineReportLink
 from holdfast.control.features.machines.member_history import MemberHistory
@@ -69,11 +68,11 @@ class MachinesService:
         self._tracker: MachineTracker | None = None
         self._has_led = asyncio.Event()
 
-    def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def handlers(self, rpc: RpcGuards) -> Iterator[ServiceHandler]:
         """Yield the handler to register with the gRPC server."""
         method = leader_only(rpc.require, self._receive)
         handler = unary("Machines/Report", rpc.authenticate, MachineReport, method)
-        yield grpc.method_handlers_generic_handler(reporter.SERVICE, {"Report": handler})
+        yield ServiceHandler(reporter.SERVICE, {"Report": handler})
 
     async def lead(self, term: LeaderTerm) -> None:
         """Keep the Machines, and reboot them, until cancelled."""

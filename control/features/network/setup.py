@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-import grpc
 import structlog
 
 from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
@@ -19,6 +18,7 @@ from holdfast.api.features.network.cluster_network import (
 from holdfast.api.features.network.paths import SERVICE
 from holdfast.api.objects.network_access import NetworkAccess
 from holdfast.api.rpc.v1.network_pb2 import MeasureNetworkRequest
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cache import Cache
 from holdfast.control.cluster.leader import TRANSIENT
 from holdfast.control.cluster.manager import ControlManager, RpcGuards
@@ -38,10 +38,10 @@ def register(manager: ControlManager) -> None:
     manager.planner.hooks.live_data.append(lambda: ClusterPodRanges(registry.ranges.pod_ranges))
 
 
-def _services(manager: ControlManager, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+def _services(manager: ControlManager, rpc: RpcGuards) -> Iterator[ServiceHandler]:
     measure = leader_only(rpc.require, NetworkMeasurer(manager.cache, manager.streams).measure)
     handler = unary("Network/Measure", rpc.authenticate, MeasureNetworkRequest, measure)
-    yield grpc.method_handlers_generic_handler(SERVICE, {"Measure": handler})
+    yield ServiceHandler(SERVICE, {"Measure": handler})
 
 
 async def create_network(registry: Registry, cache: Cache) -> None:

@@ -5,12 +5,12 @@
 
 from __future__ import annotations
 
-import grpc
-
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import policies_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.features.networkpolicy.distributor import PolicyDistributor
-from holdfast.control.rpc.interceptors import Authenticate, Context, bidirectional_handler
+from holdfast.control.rpc.interceptors import Authenticate, bidirectional_handler
 from holdfast.control.verbs.verbs import RequireLeader, always_leader
 
 NAME = "holdfast.api.rpc.v1.Policies"
@@ -30,13 +30,13 @@ class PoliciesService:
         self._authenticate = authenticate
         self._require = require
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         enforce = bidirectional_handler(
             "Policies/Enforce", self._authenticate, wire.PolicyReport, self._enforce
         )
-        return grpc.method_handlers_generic_handler(NAME, {"Enforce": enforce})
+        return ServiceHandler(NAME, {"Enforce": enforce})
 
-    async def _enforce(self, identity: Identity, context: Context) -> None:
+    async def _enforce(self, identity: Identity, context: ServerCall) -> None:
         await self._require()
         await self._policies.serve(identity, context)

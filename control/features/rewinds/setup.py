@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import MEMBERS, Identity
 from holdfast.api.rpc.v1.rewinds_pb2 import LostRevisions, LostRevisionsReply
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cluster.manager import ControlManager, RpcGuards
 from holdfast.control.features.machines.leader_link import MachineReportLink
 from holdfast.control.features.rewinds.tracker import RewindTracker
@@ -35,10 +34,10 @@ def register(manager: ControlManager) -> None:
             tracker.observe(witness, revision)
         return LostRevisionsReply()
 
-    def handlers(rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def handlers(rpc: RpcGuards) -> Iterator[ServiceHandler]:
         method = leader_only(rpc.require, receive)
         handler = unary("Rewinds/Report", rpc.authenticate, LostRevisions, method)
-        yield grpc.method_handlers_generic_handler(SERVICE, {"Report": handler})
+        yield ServiceHandler(SERVICE, {"Report": handler})
 
     async def send(evidence: Mapping[str, int]) -> None:
         report, link = LostRevisions(by_witness=evidence), MachineReportLink(manager)

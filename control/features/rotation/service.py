@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-import grpc
 import structlog
 from google.protobuf.message import Message
 
@@ -16,6 +15,7 @@ from holdfast.api.features.rotation.rotations import RotatedKey
 from holdfast.api.identity import MEMBERS, Identity
 from holdfast.api.rpc.v1 import rotation_pb2 as wire
 from holdfast.api.tls import keys
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access import authorize
 from holdfast.control.access.ca import save_ca
 from holdfast.control.features.rotation import phases
@@ -39,7 +39,7 @@ class RotationService:
         self._saved = (b"", b"")
         self._saving = asyncio.Lock()
 
-    def handler(self, guards: RpcGuards) -> grpc.GenericRpcHandler:
+    def handler(self, guards: RpcGuards) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         require = guards.require
         methods: tuple[tuple[str, type[Message], Callable[..., Awaitable[Message]]], ...] = (
@@ -52,7 +52,7 @@ class RotationService:
             name: unary(f"Rotation/{name}", guards.authenticate, request, method)
             for name, request, method in methods
         }
-        return grpc.method_handlers_generic_handler(rotations.SERVICE, handlers)
+        return ServiceHandler(rotations.SERVICE, handlers)
 
     async def _list(self, _request: object, identity: Identity) -> wire.ListCredentialsReply:
         authorize(identity, "list", CERTIFICATES)

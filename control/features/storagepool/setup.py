@@ -6,8 +6,6 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-import grpc
-
 from holdfast.api.csi.v1.csi_pb2 import ControllerModifyVolumeRequest, DeleteVolumeResponse
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.storagepool import pools
@@ -22,6 +20,7 @@ from holdfast.api.rpc.v1.storage_reports_pb2 import (
     VolumeKey,
     VolumeKeyRequest,
 )
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.authorization import authorize
 from holdfast.control.cluster.manager import ControllerInputs, ControlManager, LeaderTerm, RpcGuards
 from holdfast.control.features.storagepool import caller, deleted_volumes
@@ -58,7 +57,7 @@ class StorageService:
         self._drivers: CsiCaller = manager.drivers
         self._keeper: PoolKeeper | None = None
 
-    def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def handlers(self, rpc: RpcGuards) -> Iterator[ServiceHandler]:
         """Yield the handler to register with the gRPC server."""
         report, key = leader_only(rpc.require, self._report), leader_only(rpc.require, self._key)
         usage = leader_only(rpc.require, self._usage)
@@ -67,7 +66,7 @@ class StorageService:
             "GetVolumeKey": unary("Storage/GetVolumeKey", rpc.authenticate, VolumeKeyRequest, key),
             "GetUsage": unary("Storage/GetUsage", rpc.authenticate, PoolUsageRequest, usage),
         }
-        yield grpc.method_handlers_generic_handler(pools.SERVICE, methods)
+        yield ServiceHandler(pools.SERVICE, methods)
 
     async def lead(self, term: LeaderTerm) -> None:
         """Keep the pool whenever there is one, until cancelled."""

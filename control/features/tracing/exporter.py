@@ -14,7 +14,6 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-import grpc
 import h11
 import structlog
 from google.protobuf.message import DecodeError
@@ -22,6 +21,7 @@ from google.protobuf.message import DecodeError
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.otlp.v1 import otlp_pb2 as otlp
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.control.trace_settings import GRPC, CollectorSettings
 from holdfast.system.http import client as http
 from holdfast.system.http.connection import get_header
@@ -40,12 +40,12 @@ _EXPORT = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 _GRPC_PORT = 4317
 _RETRIED_STATUSES = (429, 502, 503, 504)
 _RETRIED_CODES = (
-    grpc.StatusCode.CANCELLED,
-    grpc.StatusCode.DEADLINE_EXCEEDED,
-    grpc.StatusCode.ABORTED,
-    grpc.StatusCode.OUT_OF_RANGE,
-    grpc.StatusCode.UNAVAILABLE,
-    grpc.StatusCode.DATA_LOSS,
+    StatusCode.CANCELLED,
+    StatusCode.DEADLINE_EXCEEDED,
+    StatusCode.ABORTED,
+    StatusCode.OUT_OF_RANGE,
+    StatusCode.UNAVAILABLE,
+    StatusCode.DATA_LOSS,
 )
 
 log = structlog.get_logger()
@@ -163,7 +163,7 @@ class SpanExporter:
         export = self._channel.unary_unary(_EXPORT)
         try:
             response: bytes = await export(request, self.settings.timeout_s, self.settings.headers)
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             text = f"{error.code().name}: {error.details()}"
             raise _ExportError(text, is_transient=error.code() in _RETRIED_CODES) from None
         except ValueError:

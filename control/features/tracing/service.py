@@ -9,11 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import traces_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access import authorize, decide
 from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.audit import recording
@@ -56,7 +55,7 @@ class TracesService:
         self._require = require
         self._flow_control = flow_control
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         method = flow_controlled(self._flow_control, self.list, attributes=_attributes)
         handler = unary(
@@ -65,7 +64,7 @@ class TracesService:
             wire.TracesRequest,
             leader_only(self._require, method),
         )
-        return grpc.method_handlers_generic_handler(NAME, {"List": handler})
+        return ServiceHandler(NAME, {"List": handler})
 
     async def list(self, request: wire.TracesRequest, identity: Identity) -> wire.TracesReply:
         """Return the traces of an object's latest changes."""

@@ -7,13 +7,12 @@ from collections.abc import Iterator
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.upgrades import upgrades
 from holdfast.api.features.upgrades.upgrades import RESOURCE
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import upgrades_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cluster.manager import ControlManager, LeaderTerm, RpcGuards
 from holdfast.control.features.machines.setup import reboot_holds
 from holdfast.control.features.upgrades.admission import require_administrator
@@ -43,7 +42,7 @@ class UpgradesService:
     def __init__(self, manager: ControlManager) -> None:
         self._manager = manager
 
-    def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def handlers(self, rpc: RpcGuards) -> Iterator[ServiceHandler]:
         """Yield the handler to register with the gRPC server."""
         raise_format = leader_only(rpc.require, self._raise_format)
         methods = {
@@ -60,7 +59,7 @@ class UpgradesService:
                 "Upgrades/RaiseFormat", rpc.authenticate, wire.RaiseFormatRequest, raise_format
             ),
         }
-        yield grpc.method_handlers_generic_handler(upgrades.SERVICE, methods)
+        yield ServiceHandler(upgrades.SERVICE, methods)
 
     async def lead(self, term: LeaderTerm) -> None:
         """Carry out the upgrades until cancelled."""

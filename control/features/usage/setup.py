@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-import grpc
-
 from holdfast.api.rpc.v1 import usage_history_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.cluster.manager import (
     ControlManager,
@@ -36,7 +35,7 @@ def register(manager: ControlManager) -> None:
 
 def services(
     manager: ControlManager, ledger: UsageLedger | None, rpc: RpcGuards
-) -> Iterator[grpc.GenericRpcHandler]:
+) -> Iterator[ServiceHandler]:
     """Yield the handler of the UsageHistory service."""
     ask_node = partial(ask_by_ticket, manager.streams)
     history = UsageHistoryHandler(manager.cache, ledger, ask_node, manager.clock, rpc.require)
@@ -45,7 +44,7 @@ def services(
 
 def handler(
     history: UsageHistoryHandler, authenticate: Authenticate, flow_control: FlowController
-) -> grpc.GenericRpcHandler:
+) -> ServiceHandler:
     """Return the handler to register with the gRPC server."""
     query = flow_controlled(flow_control, history.query, attributes=_attributes)
     advise = flow_controlled(flow_control, history.advise, attributes=_attributes)
@@ -53,7 +52,7 @@ def handler(
         "Query": unary("UsageHistory/Query", authenticate, wire.UsageHistoryRequest, query),
         "Advise": unary("UsageHistory/Advise", authenticate, wire.UsageAdviceRequest, advise),
     }
-    return grpc.method_handlers_generic_handler(NAME, methods)
+    return ServiceHandler(NAME, methods)
 
 
 def _attributes(request: wire.UsageHistoryRequest | wire.UsageAdviceRequest) -> AccessAttributes:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api.rpc.v1.user_access_pb2 import ListOwnNamespacesReply, ListOwnNamespacesRequest
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.api.users import SERVICE
 from holdfast.control.access.rbac.authorizer import grants
 from holdfast.control.rpc.interceptors import leader_only, unary
@@ -25,10 +24,10 @@ def register(manager: ControlManager) -> None:
     async def list_own(_: ListOwnNamespacesRequest, caller: Identity) -> ListOwnNamespacesReply:
         return ListOwnNamespacesReply(namespaces=await own_namespaces(manager.cache, caller))
 
-    def handlers(rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def handlers(rpc: RpcGuards) -> Iterator[ServiceHandler]:
         name, method = "ListOwnNamespaces", leader_only(rpc.require, list_own)
         handler = unary(f"UserAccess/{name}", rpc.authenticate, ListOwnNamespacesRequest, method)
-        yield grpc.method_handlers_generic_handler(SERVICE, {name: handler})
+        yield ServiceHandler(SERVICE, {name: handler})
 
     manager.hooks.services.append(handlers)
 

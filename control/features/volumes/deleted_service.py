@@ -7,14 +7,13 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import cache
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api import identity
 from holdfast.api.client.deleted_volumes import SERVICE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims, deleted, replicated
 from holdfast.api.objects.storage.deleted import DeletionState, ReclaimOutcome
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.authorization import authorize, decide
 from holdfast.control.features.volumes import deleted_volumes, kept_variables
 from holdfast.control.rpc.interceptors import leader_only, unary
@@ -53,7 +52,7 @@ class DeletedVolumeService:
         self._registry = registry
         self._clock = clock
 
-    def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def handlers(self, rpc: RpcGuards) -> Iterator[ServiceHandler]:
         """Yield the handler to register with the gRPC server."""
         methods = {
             name: unary(
@@ -66,7 +65,7 @@ class DeletedVolumeService:
                 ("Discard", wire.DiscardVolumeRequest, self.discard),
             )
         }
-        yield grpc.method_handlers_generic_handler(SERVICE, methods)
+        yield ServiceHandler(SERVICE, methods)
 
     async def list_volumes(
         self, request: wire.ListDeletedVolumesRequest, caller: Identity

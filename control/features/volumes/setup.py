@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-import grpc
-
 from holdfast.api.features.volumes import snapshots
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.cluster.manager import (
     ControllerInputs,
     ControlManager,
@@ -36,7 +35,7 @@ def register(manager: ControlManager) -> None:
         dependencies = MoveDependencies(cache, registry, streams, clock, term.recorder, table, rng)
         return run_moves(dependencies, term.number)
 
-    def services(rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def services(rpc: RpcGuards) -> Iterator[ServiceHandler]:
         usage = VolumeUsageService(cache, manager.streams)
         yield from usage.handlers(rpc)
         yield from DeletedVolumeService(cache, registry, clock, usage.usage_of).handlers(rpc)

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-import grpc
 from google.protobuf.message import DecodeError
 
 from holdfast.api.client.volume_usage import CLAIMS_MAX, SERVICE
@@ -17,6 +16,7 @@ from holdfast.api.objects.storage import claims, size_limits
 from holdfast.api.objects.storage.size_limits import SizeLimitState
 from holdfast.api.rpc.v1 import volume_usage_pb2 as wire
 from holdfast.api.rpc.v1.sessions_pb2 import Ticket
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.authorization import authorize
 from holdfast.control.audit import recording
 from holdfast.control.rpc.interceptors import leader_only, unary
@@ -40,13 +40,13 @@ class VolumeUsageService:
         self._view, self._streams = view, streams
         self._seats = asyncio.Semaphore(QUERIES_MAX)
 
-    def handlers(self, rpc: RpcGuards) -> Iterator[grpc.GenericRpcHandler]:
+    def handlers(self, rpc: RpcGuards) -> Iterator[ServiceHandler]:
         """Yield the handler to register with the gRPC server."""
         measure = leader_only(rpc.require, self.measure)
         handler = unary(
             "VolumeUsage/Measure", rpc.authenticate, wire.MeasureVolumesRequest, measure
         )
-        yield grpc.method_handlers_generic_handler(SERVICE, {"Measure": handler})
+        yield ServiceHandler(SERVICE, {"Measure": handler})
 
     async def measure(
         self, request: wire.MeasureVolumesRequest, caller: Identity

@@ -12,12 +12,12 @@ import ssl
 from collections.abc import Callable
 from typing import NamedTuple
 
-import grpc
 import structlog
 
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.clientcall import BidirectionalCall
 from holdfast.api.transport.link import PING_AFTER_S
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.control.raft.messages import MessageType, RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember, SnapshotLostError
 from holdfast.control.raft.wire import codec
@@ -35,7 +35,7 @@ PROBES = 4
 PROBE_INTERVAL_S = 0.03
 PROBE_TIMEOUT_S = 0.5
 """The timeout for a probe connection to be accepted or refused."""
-REMOVED = grpc.StatusCode.NOT_FOUND
+REMOVED = StatusCode.NOT_FOUND
 """The status code with which a member rejects a caller that was removed from the group."""
 SERVICE = "/holdfast.api.raft.v1.Raft/"
 
@@ -116,7 +116,7 @@ class RaftPeer:
             self._reset_channel(name)
         await asyncio.gather(*self._closing, return_exceptions=True)
 
-    def _open(self, method: str) -> BidirectionalCall:
+    def _open(self, method: str) -> BidirectionalCall[bytes, bytes]:
         """Open a call. Heartbeats use their own connection."""
         name = "beats" if method == "Beats" else "bulk"
         channel = self._channels.get(name)
@@ -126,7 +126,7 @@ class RaftPeer:
             )
         return channel.stream_stream(SERVICE + method)(metadata=self._metadata)
 
-    def _on_stream_broken(self, channel: str, code: grpc.StatusCode, reason: str) -> None:
+    def _on_stream_broken(self, channel: str, code: StatusCode, reason: str) -> None:
         """Handle a broken stream: drop its connection, report the peer and start probing it."""
         self._reset_channel(channel)
         if code is REMOVED:
@@ -176,7 +176,7 @@ class RaftPeer:
             succeeded = True
         except (SnapshotLostError, asyncio.InvalidStateError) as error:
             log.warning("snapshot not sent", to=f"{self._member:x}", why=str(error))
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             log.warning("snapshot not sent", to=f"{self._member:x}", why=error.details())
         finally:
             call.cancel()

@@ -111,7 +111,7 @@ class _PeerLink:
         self._stream = PeerStream(self._open, 1, lambda _, why: self._channel.disconnect(why))
         self._task = asyncio.create_task(self._stream.run())
 
-    def _open(self) -> BidirectionalCall:
+    def _open(self) -> BidirectionalCall[bytes, bytes]:
         return self._channel.stream_stream(f"{SERVICE}Beats")(metadata=self.route.metadata)
 
     def put(self, message: RaftMessage) -> None:

@@ -11,9 +11,8 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
-import grpc
-
 from holdfast.api.transport.clientcall import BidirectionalCall
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.control.raft.messages import RaftMessage
 from holdfast.control.raft.wire import codec
 
@@ -24,7 +23,7 @@ MESSAGES_MAX = 64
 BYTES_MAX = 1 << 20
 """The size limit of one write, which always includes at least one message."""
 
-StreamEnd = tuple[grpc.StatusCode, str]
+StreamEnd = tuple[StatusCode, str]
 """The status code and message with which a stream ended."""
 
 
@@ -33,9 +32,9 @@ class PeerStream:
 
     def __init__(
         self,
-        open_call: Callable[[], BidirectionalCall],
+        open_call: Callable[[], BidirectionalCall[bytes, bytes]],
         waiting_max: int,
-        on_broken: Callable[[grpc.StatusCode, str], None],
+        on_broken: Callable[[StatusCode, str], None],
     ) -> None:
         """Create the stream, whose queue holds at most `waiting_max` messages.
 
@@ -72,18 +71,18 @@ class PeerStream:
             self._broken(*end)
             await asyncio.sleep(RECONNECT_DELAY_S)
 
-    async def _until_ended(self, call: BidirectionalCall) -> StreamEnd:
+    async def _until_ended(self, call: BidirectionalCall[bytes, bytes]) -> StreamEnd:
         """Wait for the stream to end. The peer never responds, so any read result ends it."""
         try:
             await call.read()
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             return _status_of(error)
         finally:
             self._wake.set()
-        return grpc.StatusCode.OK, "the peer closed the stream"
+        return StatusCode.OK, "the peer closed the stream"
 
     async def _send_loop(
-        self, call: BidirectionalCall, reader: asyncio.Task[StreamEnd]
+        self, call: BidirectionalCall[bytes, bytes], reader: asyncio.Task[StreamEnd]
     ) -> StreamEnd:
         try:
             while not reader.done():
@@ -92,10 +91,10 @@ class PeerStream:
                 self._wake.clear()
                 if not reader.done():
                     await self._wake.wait()
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             return _status_of(error)
         except asyncio.InvalidStateError:
-            return grpc.StatusCode.OK, "the stream has ended"
+            return StatusCode.OK, "the stream has ended"
         return reader.result()
 
     def _take(self) -> list[RaftMessage]:
@@ -109,5 +108,5 @@ class PeerStream:
         return batch
 
 
-def _status_of(error: grpc.aio.AioRpcError) -> StreamEnd:
+def _status_of(error: RpcError) -> StreamEnd:
     return error.code(), error.details() or str(error.code())

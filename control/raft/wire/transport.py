@@ -13,11 +13,13 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-import grpc
 import structlog
 
 from holdfast.api import build_info, release
 from holdfast.api.release import Release
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
+from holdfast.api.transport.status import StatusCode
 from holdfast.control.raft.messages import MessageType, RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember, SnapshotLostError
 from holdfast.control.raft.wire import codec
@@ -44,8 +46,7 @@ MOVE_AFTER_S = 3.0
 """How long a member must be silent before it may call from another address. A copy of a running
 member is thereby kept out."""
 
-Context = grpc.aio.ServicerContext[Any, Any]
-Identify = Callable[[Context], Awaitable[int]]
+Identify = Callable[[ServerCall], Awaitable[int]]
 """Returns the member ID in the caller's certificate. It raises if the caller is not a member."""
 
 
@@ -181,38 +182,38 @@ class GrpcRaftTransport:
         )
         return RaftPeer(member, address, local_member, self._credentials, metadata)
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         """Return the gRPC handler of the Raft service."""
         methods: dict[str, Any] = {
-            name: grpc.stream_stream_rpc_method_handler(self._with_caller_check(method))
+            name: MethodHandler.stream_stream(self._with_caller_check(method))
             for name, method in (
                 ("Beats", self._receive_messages),  # heartbeats and other small messages
                 ("Appends", self._receive_messages),
                 ("Snapshot", self._receive_snapshot),
             )
         }
-        return grpc.method_handlers_generic_handler(NAME, methods)
+        return ServiceHandler(NAME, methods)
 
     def _with_caller_check(
         self, method: Callable[..., Awaitable[None]]
     ) -> Callable[..., Awaitable[None]]:
         """Wrap a gRPC method so that it checks the caller first and maps errors to status codes."""
 
-        async def handle(requests: AsyncIterator[bytes], context: Context) -> None:
+        async def handle(requests: AsyncIterator[bytes], context: ServerCall) -> None:
             try:
                 local_member, sender = await self._check_caller(context)
                 await method(local_member, sender, self._while_trusted(requests, context), context)
             except PeerRemovedError as error:
                 await context.abort(REMOVED, str(error))
             except PeerRejectedError as error:
-                await context.abort(grpc.StatusCode.PERMISSION_DENIED, str(error))
+                await context.abort(StatusCode.PERMISSION_DENIED, str(error))
             except (codec.RaftCodecError, SnapshotLostError) as error:
-                await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
+                await context.abort(StatusCode.INVALID_ARGUMENT, str(error))
 
         return handle
 
     def _while_trusted(
-        self, requests: AsyncIterator[bytes], context: Context
+        self, requests: AsyncIterator[bytes], context: ServerCall
     ) -> AsyncIterator[bytes]:
         """Pass on a verified caller's messages, until its certificate is no longer accepted."""
 
@@ -225,7 +226,7 @@ class GrpcRaftTransport:
 
         return checked(self._trust_changes)
 
-    async def _check_caller(self, context: Context) -> tuple[LocalMember, int]:
+    async def _check_caller(self, context: ServerCall) -> tuple[LocalMember, int]:
         """Verify an incoming call, and return the local member and the caller's member ID."""
         local_member = self._local_member
         metadata = _metadata(context)
@@ -265,7 +266,7 @@ class GrpcRaftTransport:
         local_member: LocalMember,
         sender: int,
         requests: AsyncIterator[bytes],
-        context: Context,
+        context: ServerCall,
     ) -> None:
         address = _metadata(context).get(ADDRESS, "")
         async for data in requests:
@@ -283,7 +284,7 @@ class GrpcRaftTransport:
         local_member: LocalMember,
         sender: int,
         requests: AsyncIterator[bytes],
-        _context: Context,
+        _context: ServerCall,
     ) -> None:
         head = await anext(requests, b"")
         message = codec.decode_head(head)
@@ -297,7 +298,7 @@ class GrpcRaftTransport:
         await local_member.receive_snapshot(message, pieces())
 
 
-def _metadata(context: Context) -> dict[str, str]:
+def _metadata(context: ServerCall) -> dict[str, str]:
     pairs = context.invocation_metadata() or ()
     return {key: value for key, value in pairs if isinstance(value, str)}
 

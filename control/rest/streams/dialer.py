@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-import grpc
-
 from holdfast.api import grpc_status as errors
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1 import sessions_pb2_grpc
+from holdfast.api.transport.status import RpcError
 from holdfast.control.access.request_credentials import RequestCredentials
 from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.sessions.streams import StreamBroker
@@ -126,7 +125,7 @@ class _LeaderStream:
     async def read(self) -> wire.Frame | None:
         try:
             frame = await self._call.read()
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             raise errors.from_rpc_error(error) from None
         return frame if isinstance(frame, wire.Frame) else None
 
@@ -137,7 +136,7 @@ class _LeaderStream:
     async def send(self, message: Any) -> None:
         try:
             await self._call.write(message)
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             raise errors.from_rpc_error(error) from None
 
     def finish(self) -> None:

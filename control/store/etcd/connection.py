@@ -10,11 +10,18 @@ auth token is requested on first use, and again whenever etcd rejects the token.
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
+
+# grpcio reads these when it is first imported, so no other module may import it. Our programs fork
+# only to exec, and its fork handlers can crash the child of a busy process. Its errors reach our
+# own log as well, so its log lines would only repeat them.
+os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
+os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 import grpc
 import grpc.aio
@@ -26,6 +33,8 @@ from holdfast.control.store.etcd.target import EtcdTarget
 from holdfast.system.process.backoff import next_backoff_s
 
 T = TypeVar("T")
+GrpcioError = grpc.aio.AioRpcError
+"""What the stubs of an `EtcdMember` raise."""
 Metadata = Sequence[tuple[str, str]]
 
 ATTEMPT_S = 1.5
@@ -222,7 +231,7 @@ class EtcdClient:
             unary: EtcdUnaryMethod = method(member)
             async with self.waiting_for(member):
                 return await unary(request, timeout=timeout_s, metadata=metadata)
-        except grpc.aio.AioRpcError as error:
+        except GrpcioError as error:
             translated = self.translate_error(error, member)
             if isinstance(translated, EtcdUnreachableError) and not isinstance(
                 translated, EtcdTokenError
@@ -231,7 +240,7 @@ class EtcdClient:
             raise translated from error
 
     async def metadata(self, member: EtcdMember) -> Metadata:
-        """Return the call metadata, with an auth token if there is a user. Raises AioRpcError."""
+        """Return the call metadata, with an auth token if there is a user. Raises GrpcioError."""
         if not self.target.user:
             return ()
         async with self._token_lock:
@@ -264,7 +273,7 @@ class EtcdClient:
         """Discard the auth token, so that the next call requests a new one."""
         self._token = ""
 
-    def translate_error(self, error: grpc.aio.AioRpcError, member: EtcdMember) -> StoreError:
+    def translate_error(self, error: GrpcioError, member: EtcdMember) -> StoreError:
         """Translate a gRPC error into a StoreError."""
         code, text = error.code(), error.details() or error.code().name
         detail = text.removeprefix("etcdserver: ")

@@ -11,8 +11,6 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 
-import grpc
-import grpc.aio
 import structlog
 
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
@@ -23,6 +21,7 @@ from holdfast.control.store.etcd.connection import (
     PAUSE_S,
     EtcdClient,
     EtcdUnreachableError,
+    GrpcioError,
 )
 from holdfast.control.store.etcd.layout import EtcdLayout
 from holdfast.control.store.etcd.lease_renewer import LeaseRenewer
@@ -186,7 +185,7 @@ class EtcdElection:
                     raise EtcdLeadershipLostError
                 renewer.confirm(sent_at)
                 await asyncio.sleep(LEASE_S / RENEWALS_PER_LEASE)
-        except grpc.aio.AioRpcError as error:
+        except GrpcioError as error:
             connection.fail_over(member)
             raise connection.translate_error(error, member) from error
         except asyncio.InvalidStateError as error:  # the stream ended before the write

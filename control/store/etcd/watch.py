@@ -13,11 +13,8 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any
 
-import grpc
-import grpc.aio
-
 from holdfast.api.etcd.v1 import etcd_pb2 as etcd
-from holdfast.control.store.etcd.connection import EtcdClient, EtcdUnreachableError
+from holdfast.control.store.etcd.connection import EtcdClient, EtcdUnreachableError, GrpcioError
 from holdfast.control.store.etcd.event_decoder import group_by_revision
 from holdfast.control.store.etcd.layout import EtcdLayout
 
@@ -85,7 +82,7 @@ async def events(
                 raise EtcdUnreachableError(f"{connection.target}: {text}")
             if revisions := joiner.feed(reply):
                 yield revisions
-    except grpc.aio.AioRpcError as error:
+    except GrpcioError as error:
         connection.fail_over(member)
         raise connection.translate_error(error, member) from error
     except asyncio.InvalidStateError as error:  # the stream ended before the write

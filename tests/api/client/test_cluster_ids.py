@@ -10,13 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-import grpc
 import pytest
 
 from holdfast.api.client import Client, cluster_ids
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.cluster_pb2 import ClusterStatusReply
 from holdfast.api.tls import credentials
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.access.listeners import ServerCertificate
 from holdfast.control.rpc.server import GrpcListener, serve
@@ -39,8 +40,8 @@ async def control_node(ca: CertificateAuthority, cluster_id: str) -> AsyncIterat
     async def status(_request: bytes, _context: object) -> bytes:
         return ClusterStatusReply(cluster_id=cluster_id).SerializeToString()
 
-    methods = {"Status": grpc.unary_unary_rpc_method_handler(status)}
-    handler = grpc.method_handlers_generic_handler("holdfast.api.rpc.v1.Cluster", methods)
+    methods = {"Status": MethodHandler.unary_unary(status)}
+    handler = ServiceHandler("holdfast.api.rpc.v1.Cluster", methods)
     tls = ServerCertificate(ca, (), cluster_id).mutual_tls()
     server = await serve([GrpcListener("127.0.0.1:0", tls)], [handler], [])
     try:
@@ -77,9 +78,7 @@ async def test_a_client_follows_a_restore_and_drops_its_old_connection(
             client.on_learned(lambda _: remembered.append(client.cluster_id))
             assert (await client.status()).cluster_id == ORIGINAL
             for _ in range(2):  # to the new address, then back to the old one
-                lost = grpc.aio.AioRpcError(
-                    grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata()
-                )
+                lost = RpcError(StatusCode.UNAVAILABLE, "")
                 client.refusal(lost, client.address)  # Reports the error, which causes a failover.
                 assert (await client.status()).cluster_id == RESTORED
     assert remembered == [ORIGINAL, RESTORED]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import grpc
 import pytest
 
 from holdfast.api import grpc_status
@@ -13,12 +12,13 @@ from holdfast.api.client.reflector import difference, key_of
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Cause, CauseReason, Reason
 from holdfast.api.transport import failures
+from holdfast.api.transport.status import RpcError, StatusCode
 
 
-def _rpc_error(error: ApiError) -> grpc.aio.AioRpcError:
+def _rpc_error(error: ApiError) -> RpcError:
     """Return the gRPC error that a client receives when the server raises `error`."""
     code, message, metadata = grpc_status.from_error(error)
-    return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(*metadata), message)
+    return RpcError(code, message, metadata)
 
 
 @pytest.mark.parametrize("reason", list(Reason))
@@ -34,7 +34,7 @@ def test_huge_errors_stay_within_metadata() -> None:
     causes = tuple(Cause(CauseReason.INVALID, f"f{i}", "x" * 100) for i in range(500))
     error = ApiError(Reason.INVALID, "ä" * 5000, "Pod", "p", causes)
     code, message, ((_, data),) = grpc_status.from_error(error)
-    assert code is grpc.StatusCode.INVALID_ARGUMENT
+    assert code is StatusCode.INVALID_ARGUMENT
     assert len(data) <= grpc_status.STATUS_BYTES_MAX
     assert len(message.encode()) <= grpc_status.MESSAGE_BYTES_MAX
     decoded = grpc_status.from_rpc_error(_rpc_error(error))
@@ -42,12 +42,11 @@ def test_huge_errors_stay_within_metadata() -> None:
 
 
 def test_error_without_a_status_keeps_its_message() -> None:
-    empty = grpc.aio.Metadata()
-    bare = grpc.aio.AioRpcError(grpc.StatusCode.UNIMPLEMENTED, empty, empty, "Method not found!")
+    bare = RpcError(StatusCode.UNIMPLEMENTED, "Method not found!")
     assert grpc_status.from_rpc_error(bare).reason is Reason.METHOD_NOT_ALLOWED
     assert grpc_status.from_rpc_error(bare).message == "Method not found!"
-    garbage = grpc.aio.Metadata((grpc_status.STATUS_KEY, b"\xff\xff"))
-    broken = grpc.aio.AioRpcError(grpc.StatusCode.NOT_FOUND, empty, garbage, "gone")
+    garbage = ((grpc_status.STATUS_KEY, b"\xff\xff"),)
+    broken = RpcError(StatusCode.NOT_FOUND, "gone", garbage)
     assert grpc_status.from_rpc_error(broken).reason is Reason.NOT_FOUND
 
 

@@ -10,8 +10,11 @@ from typing import Any
 import grpc
 
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.server import GrpcServer, GrpcServerLimits
+from holdfast.api.transport.status import EOF, RpcError, StatusCode
+from tests.support import grpcio
 
 OPTIONS = [
     ("grpc.use_local_subchannel_pool", 1),
@@ -20,15 +23,27 @@ OPTIONS = [
 ]
 
 
+def end_of_stream(impl: str) -> object:
+    """Return the end-of-stream marker of the implementation "ours" or "grpcio"."""
+    return EOF if impl == "ours" else grpc.aio.EOF
+
+
+def client_error(impls: str) -> type[Exception]:
+    """Return the class of the client's errors in a pairing "CLIENT-SERVER"."""
+    return RpcError if impls.startswith("ours") else grpc.aio.AioRpcError
+
+
 class Handlers:
     """Handlers for every call type, which make up the test service `t.T`.
 
     The `Wait` and `Deaf` methods block until the `release` event is set. `seen` collects the
     metadata of each `Echo` call, and an entry for each reply of `Large`. `at_once` is the number of
-    `Wait` calls in progress, and `most` is its peak.
+    `Wait` calls in progress, and `most` is its peak. `impl` is the server's implementation.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, impl: str = "ours") -> None:
+        self._codes = StatusCode if impl == "ours" else grpc.StatusCode
+        self._eof = end_of_stream(impl)
         self.seen: list[Any] = []
         self.handler_started = asyncio.Event()
         self.cancelled = asyncio.Event()
@@ -60,7 +75,7 @@ class Handlers:
     async def fail(self, data: bytes, context: Any) -> bytes:
         """Abort with a non-ASCII message and with trailing metadata."""
         await context.abort(
-            grpc.StatusCode.FAILED_PRECONDITION,
+            self._codes.FAILED_PRECONDITION,
             "nicht möglich: 100 %\n日本",
             (("why-bin", b"\0\xff"), ("hint", "later")),
         )
@@ -76,7 +91,7 @@ class Handlers:
 
     async def coded(self, data: bytes, context: Any) -> bytes:
         """Set an error status on the context, and return normally."""
-        context.set_code(grpc.StatusCode.NOT_FOUND)
+        context.set_code(self._codes.NOT_FOUND)
         context.set_details("gone")
         return data
 
@@ -112,7 +127,7 @@ class Handlers:
         """Echo each request through `context.read` and `context.write` instead of iterators."""
         self.handler_started.set()
         try:
-            while (request := await context.read()) is not grpc.aio.EOF:
+            while (request := await context.read()) is not self._eof:
                 await context.write(request)
         except asyncio.CancelledError:
             self.cancelled.set()
@@ -132,21 +147,21 @@ class Handlers:
     async def leaves(self, _requests: Any, context: Any) -> None:
         """Abort after the first request, while the client may still be sending."""
         await context.read()
-        await context.abort(grpc.StatusCode.ABORTED, "enough")
+        await context.abort(self._codes.ABORTED, "enough")
 
-    def generic(self) -> grpc.GenericRpcHandler:
+    def service(self) -> ServiceHandler:
         """Return the service's handler, to add to a server. Method names are in CamelCase."""
-        unary, stream = grpc.unary_unary_rpc_method_handler, grpc.stream_stream_rpc_method_handler
+        unary, stream = MethodHandler.unary_unary, MethodHandler.stream_stream
         methods: dict[str, Any] = {
             name.title().replace("_", ""): unary(getattr(self, name))
             for name in ("echo", "sized", "wait", "fail", "broken", "gives_up", "coded")
         }
         for name in ("count", "large"):
-            methods[name.title()] = grpc.unary_stream_rpc_method_handler(getattr(self, name))
+            methods[name.title()] = MethodHandler.unary_stream(getattr(self, name))
         for name in ("chat", "greets", "talk", "deaf", "leaves"):
             methods[name.title()] = stream(getattr(self, name))
-        methods["Total"] = grpc.stream_unary_rpc_method_handler(self.total)
-        return grpc.method_handlers_generic_handler("t.T", methods)
+        methods["Total"] = MethodHandler.stream_unary(self.total)
+        return ServiceHandler("t.T", methods)
 
 
 DEFAULT_LIMITS = GrpcServerLimits()
@@ -158,7 +173,7 @@ async def holdfast_server(
 ) -> AsyncIterator[tuple[Handlers, str, GrpcServer]]:
     """Run Holdfast's gRPC server on a free port."""
     handlers, server = Handlers(), GrpcServer(bounds)
-    server.add_generic_rpc_handlers((handlers.generic(),))
+    server.add_services([handlers.service()])
     address = await server.listen("127.0.0.1:0")
     try:
         yield handlers, address, server
@@ -171,9 +186,8 @@ async def holdfast_server(
 @asynccontextmanager
 async def grpcio_server() -> AsyncIterator[tuple[Handlers, str]]:
     """Run grpcio's server on a free port."""
-    handlers = Handlers()
-    server = grpc.aio.server(options=OPTIONS)
-    server.add_generic_rpc_handlers((handlers.generic(),))
+    handlers = Handlers("grpcio")
+    server = grpc.aio.server(handlers=[grpcio.generic_handler(handlers.service())], options=OPTIONS)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     try:

@@ -11,14 +11,13 @@ import gc
 from collections.abc import AsyncIterator
 from typing import Any
 
-import grpc
 import pytest
 
 from holdfast.api.transport.clientcall import ClientCall
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.link import Http2Link
 from holdfast.api.transport.servercall import ServerCall
-from tests.api.transport.servers import connected_pair
+from tests.api.transport.servers import client_error, connected_pair, end_of_stream
 from tests.support.async_waiting import until
 
 # The parameter `makes` names the gRPC implementations to connect, as "CLIENT-SERVER". "ours" is
@@ -56,7 +55,7 @@ async def test_server_streaming(makes: str) -> None:
 async def test_initial_metadata(makes: str) -> None:
     async with connected_pair(makes) as (_, channel):
         call = channel.stream_stream("/t.T/Greets")(request_stream(b"a", b"b"))
-        greeting = await call.initial_metadata()
+        greeting = dict(tuple(await call.initial_metadata()))
         assert [reply async for reply in call] == [b"a", b"b"]
         assert greeting["hint"] == "first"
         assert greeting["hint-bin"] == b"\0\xff"
@@ -80,7 +79,7 @@ async def test_bidirectional_streaming(makes: str) -> None:
             await call.write(b"x" * 100)
             assert await call.read() == b"x" * 100
         await call.done_writing()
-        assert await call.read() is grpc.aio.EOF
+        assert await call.read() is end_of_stream(makes.partition("-")[0])
 
 
 @every_pairing
@@ -94,9 +93,9 @@ async def test_a_reply_of_20_mib(makes: str) -> None:
 async def test_a_request_that_is_too_large(makes: str) -> None:
     async with connected_pair(makes) as (_, channel):
         echo = channel.unary_unary("/t.T/Echo")
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(client_error(makes)) as excinfo:
             await echo(bytes((4 << 20) + 1))
-        assert excinfo.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+        assert excinfo.value.code().name == "RESOURCE_EXHAUSTED"
         assert "4194305 vs. 4194304" in (excinfo.value.details() or "")
         assert len(await echo(bytes(4 << 20))) == 4 << 20
 
@@ -104,10 +103,10 @@ async def test_a_request_that_is_too_large(makes: str) -> None:
 @every_pairing
 async def test_errors_with_metadata(makes: str) -> None:
     async with connected_pair(makes) as (_, channel):
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(client_error(makes)) as excinfo:
             await channel.unary_unary("/t.T/Fail")(b"")
         error = excinfo.value
-        assert error.code() is grpc.StatusCode.FAILED_PRECONDITION
+        assert error.code().name == "FAILED_PRECONDITION"
         assert error.details() == "nicht möglich: 100 %\n日本"
         trailing = [tuple(pair) for pair in error.trailing_metadata() or ()]
         assert ("why-bin", b"\0\xff") in trailing
@@ -117,10 +116,10 @@ async def test_errors_with_metadata(makes: str) -> None:
 @every_pairing
 async def test_a_code_that_the_handler_sets(makes: str) -> None:
     async with connected_pair(makes) as (_, channel):
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(client_error(makes)) as excinfo:
             await channel.unary_unary("/t.T/Coded")(b"")
-        assert (excinfo.value.code(), excinfo.value.details()) == (
-            grpc.StatusCode.NOT_FOUND,
+        assert (excinfo.value.code().name, excinfo.value.details()) == (
+            "NOT_FOUND",
             "gone",
         )
 
@@ -132,23 +131,23 @@ async def test_unknown_method_is_unimplemented(makes: str) -> None:
             channel.unary_unary("/t.T/None")(b""),
             channel.stream_stream("/t.T/None")().read(),
         ):
-            with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+            with pytest.raises(client_error(makes)) as excinfo:
                 await call
-            assert excinfo.value.code() is grpc.StatusCode.UNIMPLEMENTED
+            assert excinfo.value.code().name == "UNIMPLEMENTED"
 
 
 @our_server
 @pytest.mark.parametrize(
     ("method", "code"),
-    [("Broken", grpc.StatusCode.UNKNOWN), ("GivesUp", grpc.StatusCode.CANCELLED)],
+    [("Broken", "UNKNOWN"), ("GivesUp", "CANCELLED")],
 )
 async def test_handler_exception_is_not_leaked_to_the_client(
-    makes: str, method: str, code: grpc.StatusCode
+    makes: str, method: str, code: str
 ) -> None:
     async with connected_pair(makes) as (_, channel):
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(client_error(makes)) as excinfo:
             await channel.unary_unary(f"/t.T/{method}")(b"", timeout=5)
-        assert excinfo.value.code() is code
+        assert excinfo.value.code().name == code
         assert "secret" not in (excinfo.value.details() or "")
 
 
@@ -165,9 +164,9 @@ async def test_metadata_arrives(makes: str) -> None:
 async def test_deadline_expires_on_client_and_server(makes: str) -> None:
     async with connected_pair(makes) as (handlers, channel):
         while not handlers.handler_started.is_set():  # The deadline can pass on the way there.
-            with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+            with pytest.raises(client_error(makes)) as excinfo:
                 await channel.unary_unary("/t.T/Wait")(b"", timeout=0.1)
-            assert excinfo.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+            assert excinfo.value.code().name == "DEADLINE_EXCEEDED"
         await asyncio.wait_for(handlers.cancelled.wait(), 30)
 
 
@@ -175,9 +174,9 @@ async def test_deadline_expires_on_client_and_server(makes: str) -> None:
 async def test_a_deadline_of_a_stream(makes: str) -> None:
     async with connected_pair(makes) as (_handlers, channel):
         call = channel.stream_stream("/t.T/Talk")(timeout=0.1)
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(client_error(makes)) as excinfo:
             await call.read()
-        assert excinfo.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+        assert excinfo.value.code().name == "DEADLINE_EXCEEDED"
 
 
 @every_pairing
@@ -259,15 +258,15 @@ async def test_writing_after_the_end(makes: str) -> None:
     async with connected_pair(makes) as (_, channel):
         call = channel.stream_stream("/t.T/Leaves")()
         await call.write(b"x")
-        with pytest.raises(grpc.aio.AioRpcError, match="enough"):
+        with pytest.raises(client_error(makes), match="enough"):
             await call.read()
-        with pytest.raises(grpc.aio.AioRpcError, match="enough"):
+        with pytest.raises(client_error(makes), match="enough"):
             await call.write(b"x")
         call = channel.stream_stream("/t.T/Talk")()
         await call.write(b"x")
         await call.done_writing()
         assert await call.read() == b"x"
-        assert await call.read() is grpc.aio.EOF
+        assert await call.read() is end_of_stream(makes.partition("-")[0])
         with pytest.raises(asyncio.InvalidStateError):
             await call.write(b"x")
         assert not call.cancel()
@@ -282,9 +281,9 @@ async def test_blocked_writer_fails_when_the_call_ends(makes: str) -> None:
             while True:
                 await call.write(bytes(1 << 20))
 
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(client_error(makes)) as excinfo:
             await asyncio.wait_for(write(), 5)
-        assert excinfo.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+        assert excinfo.value.code().name == "DEADLINE_EXCEEDED"
 
 
 @our_client
@@ -295,7 +294,7 @@ async def test_failing_request_iterator_fails_the_call(makes: str) -> None:
 
     async with connected_pair(makes) as (_, channel):
         call = channel.stream_stream("/t.T/Talk")(requests())
-        with pytest.raises(grpc.aio.AioRpcError, match="stream failed: ValueError: no more"):
+        with pytest.raises(client_error(makes), match="stream failed: ValueError: no more"):
             while await asyncio.wait_for(call.read(), 5):
                 pass
 
@@ -312,9 +311,9 @@ async def test_serialization_and_metadata_errors(makes: str) -> None:
             channel.unary_unary("/t.T/Echo", response_deserializer=refuse)(b""),
             channel.unary_stream("/t.T/Count", response_deserializer=refuse)(b"1").read(),
         ):
-            with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+            with pytest.raises(client_error(makes)) as excinfo:
                 await call
-            assert excinfo.value.code() is grpc.StatusCode.INTERNAL
+            assert excinfo.value.code().name == "INTERNAL"
         with pytest.raises(ValueError, match="metadata"):
             await channel.unary_unary("/t.T/Echo")(b"", metadata=(("grpc-x", "1"),))
         await until(lambda: not channel._link.streams)
@@ -338,7 +337,7 @@ async def test_finished_calls_leak_no_state(makes: str) -> None:
         for _ in range(30):
             call = channel.stream_stream("/t.T/Leaves")()
             await call.write(b"x" * 1000)
-            with pytest.raises(grpc.aio.AioRpcError):
+            with pytest.raises(client_error(makes)):
                 await call.read()
             await channel.unary_unary("/t.T/Sized")(b"100000")
         connection = channel._link.connection

@@ -13,7 +13,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import grpc
 import pytest
 
 from holdfast.api.transport import clientcall
@@ -21,7 +20,8 @@ from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.http2 import frames
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.server import GrpcServer, GrpcServerLimits
-from tests.api.transport.servers import Handlers, connect, holdfast_server, raw_server
+from holdfast.api.transport.status import RpcError, StatusCode
+from tests.api.transport.servers import Handlers, client_error, connect, holdfast_server, raw_server
 from tests.support.async_waiting import until
 
 
@@ -35,7 +35,7 @@ def port() -> Iterator[int]:
 
 async def start_server(handlers: Handlers, address: str) -> GrpcServer:
     server = GrpcServer()
-    server.add_generic_rpc_handlers((handlers.generic(),))
+    server.add_services([handlers.service()])
     await server.listen(address)
     return server
 
@@ -82,7 +82,7 @@ async def test_stream_of_a_cancelled_waiter_goes_to_the_next_call() -> None:
         second, third = asyncio.create_task(wait(b"2")), asyncio.create_task(wait(b"3"))
         timing_out = asyncio.create_task(wait(b"4", timeout=0.01))
         await asyncio.gather(timing_out, return_exceptions=True)
-        assert isinstance(timing_out.exception(), grpc.aio.AioRpcError)
+        assert isinstance(timing_out.exception(), RpcError)
         assert len(channel._waiting) == 2
         release_stream = channel.release_stream
 
@@ -117,9 +117,9 @@ async def test_calls_end_on_deadline_cancel_or_close_while_connecting(port: int)
     address = f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"
     async with GrpcChannel(address) as channel:
         echo = channel.unary_unary("/t.T/Echo")
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(RpcError) as excinfo:
             await echo(b"", timeout=0.05)
-        assert excinfo.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+        assert excinfo.value.code() is StatusCode.DEADLINE_EXCEEDED
         other = asyncio.create_task(echo(b""))
         await asyncio.sleep(0)
         other.cancel()
@@ -128,9 +128,9 @@ async def test_calls_end_on_deadline_cancel_or_close_while_connecting(port: int)
         last = asyncio.create_task(echo(b""))
         await asyncio.sleep(0.01)
         await channel.close()
-        with pytest.raises(grpc.aio.AioRpcError, match="channel was closed"):
+        with pytest.raises(RpcError, match="channel was closed"):
             await last
-        with pytest.raises(grpc.aio.AioRpcError, match="channel is closed"):
+        with pytest.raises(RpcError, match="channel is closed"):
             await echo(b"")
     listener.close()
 
@@ -138,7 +138,7 @@ async def test_calls_end_on_deadline_cancel_or_close_while_connecting(port: int)
 async def test_channel_reconnects_promptly_after_a_server_restart() -> None:
     handlers = Handlers()
     server = GrpcServer()
-    server.add_generic_rpc_handlers((handlers.generic(),))
+    server.add_services([handlers.service()])
     address = await server.listen("127.0.0.1:0")
     loop = asyncio.get_running_loop()
     async with GrpcChannel(address) as channel:
@@ -146,7 +146,7 @@ async def test_channel_reconnects_promptly_after_a_server_restart() -> None:
         for _ in range(3):
             assert await echo(b"1") == b"1"
             await server.stop()
-            with pytest.raises(grpc.aio.AioRpcError, match="connection refused"):
+            with pytest.raises(RpcError, match="connection refused"):
                 await echo(b"2")
             server = await start_server(handlers, address)
             start = loop.time()
@@ -154,7 +154,7 @@ async def test_channel_reconnects_promptly_after_a_server_restart() -> None:
                 try:
                     await echo(b"3")
                     break
-                except grpc.aio.AioRpcError:
+                except RpcError:
                     await asyncio.sleep(0.01)
             assert loop.time() - start < 0.5
         await server.stop()
@@ -165,9 +165,9 @@ async def test_calls_fail_when_the_server_stops_and_new_ones_reconnect() -> None
         call = asyncio.create_task(channel.unary_unary("/t.T/Wait")(b""))
         await handlers.handler_started.wait()
         await server.stop(0.05)
-        with pytest.raises(grpc.aio.AioRpcError, match="stopping") as excinfo:
+        with pytest.raises(RpcError, match="stopping") as excinfo:
             await call
-        assert excinfo.value.code() is grpc.StatusCode.UNAVAILABLE
+        assert excinfo.value.code() is StatusCode.UNAVAILABLE
         restarted = await start_server(handlers, address)
         assert await channel.unary_unary("/t.T/Echo")(b"x") == b"x"
         await restarted.stop()
@@ -223,7 +223,7 @@ async def test_call_queue_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
         wait = channel.unary_unary("/t.T/Wait")
         calls = [asyncio.create_task(wait(b"")) for _ in range(3)]
         await until(lambda: len(channel._waiting) == 2)
-        with pytest.raises(grpc.aio.AioRpcError, match="too many calls are waiting"):
+        with pytest.raises(RpcError, match="too many calls are waiting"):
             await wait(b"")
         handlers.release.set()
         await asyncio.gather(*calls)
@@ -237,11 +237,11 @@ async def test_wait_for_ready_waits_for_the_server(client_impl: str, tmp_path: P
     handlers, address = Handlers(), f"unix:{tmp_path / 'late.sock'}"
     async with connect(client_impl, address) as channel:
         echo = channel.unary_unary("/t.T/Echo")
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(client_error(client_impl)) as excinfo:
             await echo(b"", timeout=0.2, wait_for_ready=True)
-        assert excinfo.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+        assert excinfo.value.code().name == "DEADLINE_EXCEEDED"
         call = asyncio.create_task(_await_call(echo(b"patient", wait_for_ready=True)))
-        with pytest.raises(grpc.aio.AioRpcError):
+        with pytest.raises(client_error(client_impl)):
             await echo(b"", timeout=5)
         server = await start_server(handlers, address)
         assert await call == b"patient"
@@ -255,9 +255,9 @@ async def _await_call(call: Any) -> Any:
 async def failure_message(address: str) -> str:
     """Call `address`, assert that the call fails with UNAVAILABLE, and return its message."""
     async with GrpcChannel(address) as channel:
-        with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+        with pytest.raises(RpcError) as excinfo:
             await channel.unary_unary("/t.T/Echo")(b"", timeout=5)
-        assert excinfo.value.code() is grpc.StatusCode.UNAVAILABLE
+        assert excinfo.value.code() is StatusCode.UNAVAILABLE
         return excinfo.value.details() or ""
 
 
@@ -315,9 +315,9 @@ async def test_non_grpc_response_reports_the_http_status() -> None:
         await until(lambda: channel._link is not None and bool(channel._link.streams))
         writers[0].write(frames.frame(frames.HEADERS, frames.END_HEADERS, 1, block))
         writers[0].write(frames.frame(frames.DATA, 0, 1, b"<html>"))
-        with pytest.raises(grpc.aio.AioRpcError, match="HTTP status 404") as excinfo:
+        with pytest.raises(RpcError, match="HTTP status 404") as excinfo:
             await call
-        assert excinfo.value.code() is grpc.StatusCode.UNIMPLEMENTED
+        assert excinfo.value.code() is StatusCode.UNIMPLEMENTED
 
 
 async def test_unary_call_waits_for_trailers() -> None:
@@ -344,7 +344,7 @@ async def test_goaway_with_an_unknown_error_code() -> None:
         await until(lambda: channel._link is not None and bool(channel._link.streams))
         writers[0].write(frames.goaway(1, 4711))
         writers[0].close()
-        with pytest.raises(grpc.aio.AioRpcError, match="code 4711"):
+        with pytest.raises(RpcError, match="code 4711"):
             await call
 
 

@@ -14,6 +14,7 @@ import pytest
 from holdfast.api.transport import link as links
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.http2.connection import Http2Connection
+from holdfast.api.transport.status import RpcError, StatusCode
 from tests.api.transport.servers import (
     OPTIONS,
     Handlers,
@@ -21,6 +22,7 @@ from tests.api.transport.servers import (
     raw_server,
     timeout_without_stalls,
 )
+from tests.support import grpcio
 from tests.support.async_waiting import until
 
 
@@ -32,10 +34,10 @@ async def test_fast_failure_detection_abandons_a_frozen_server() -> None:
         async with timeout_without_stalls(4):
             with (
                 channel.fast_failure_detection(),
-                pytest.raises(grpc.aio.AioRpcError, match="has not answered") as excinfo,
+                pytest.raises(RpcError, match="has not answered") as excinfo,
             ):
                 await channel.unary_unary("/t.T/Echo")(b"")
-        assert excinfo.value.code() is grpc.StatusCode.UNAVAILABLE
+        assert excinfo.value.code() is StatusCode.UNAVAILABLE
 
 
 async def test_a_slow_response_does_not_fail_the_call(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -75,10 +77,10 @@ async def test_one_of_several_addresses_behind_a_name_is_frozen(
 @asynccontextmanager
 async def ping_limiting_server(interval_ms: int) -> AsyncIterator[tuple[Handlers, str]]:
     """Run a grpcio server that closes a connection after the third ping that comes too soon."""
-    handlers = Handlers()
+    handlers = Handlers("grpcio")
     option = ("grpc.http2.min_ping_interval_without_data_ms", interval_ms)
     server = grpc.aio.server(options=[*OPTIONS, option])
-    server.add_generic_rpc_handlers((handlers.generic(),))
+    server.add_generic_rpc_handlers((grpcio.generic_handler(handlers.service()),))
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     try:
@@ -129,6 +131,6 @@ async def test_keepalive_detects_a_frozen_holdfast_server() -> None:
         GrpcChannel(address, ping_after_s=links.PING_AFTER_S) as channel,
     ):
         async with timeout_without_stalls(5):  # 4 s after the server's last frame
-            with pytest.raises(grpc.aio.AioRpcError, match="has not answered") as excinfo:
+            with pytest.raises(RpcError, match="has not answered") as excinfo:
                 await channel.unary_unary("/t.T/Wait")(b"")
-        assert excinfo.value.code() is grpc.StatusCode.UNAVAILABLE
+        assert excinfo.value.code() is StatusCode.UNAVAILABLE

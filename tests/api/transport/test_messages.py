@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holdfast.api.transport.messages import MessageError, MessageSplitter, frame_message
+from holdfast.api.transport.status import StatusCode
 
 
 @given(st.lists(st.binary(max_size=50)), st.lists(st.integers(1, 20)))
@@ -40,13 +41,13 @@ def test_small_chunks_are_buffered_compactly() -> None:
 @pytest.mark.parametrize(
     ("data", "code", "expected_error"),
     [
-        (b"\0\0\0\0\x65", "RESOURCE_EXHAUSTED", r"larger than max \(101 vs. 100\)"),
-        (b"\0\xff\xff\xff\xff", "RESOURCE_EXHAUSTED", "larger"),
-        (b"\1\0\0\0\1x", "UNIMPLEMENTED", "compressed"),
+        (b"\0\0\0\0\x65", StatusCode.RESOURCE_EXHAUSTED, r"larger than max \(101 vs. 100\)"),
+        (b"\0\xff\xff\xff\xff", StatusCode.RESOURCE_EXHAUSTED, "larger"),
+        (b"\1\0\0\0\1x", StatusCode.UNIMPLEMENTED, "compressed"),
     ],
 )
 def test_oversized_and_compressed_messages_are_rejected(
-    data: bytes, code: str, expected_error: str
+    data: bytes, code: StatusCode, expected_error: str
 ) -> None:
     with pytest.raises(MessageError, match=expected_error) as excinfo:
         MessageSplitter(100).split(data)

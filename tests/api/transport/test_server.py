@@ -22,6 +22,7 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from holdfast.api.transport import link as links
 from holdfast.api.transport import server as serving
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
 from holdfast.api.transport.http2 import frames
 from holdfast.api.transport.http2.connection import Http2Connection
 from holdfast.api.transport.http2.events import Event, GoAwayReceived, HeadersReceived, StreamReset
@@ -29,6 +30,7 @@ from holdfast.api.transport.http2.fields import encode
 from holdfast.api.transport.http2.frames import Http2ErrorCode
 from holdfast.api.transport.messages import frame_message
 from holdfast.api.transport.server import GrpcServer, GrpcServerLimits
+from holdfast.api.transport.status import RpcError
 from holdfast.control.rpc.server import GrpcListener, serve
 from tests.api.transport.http2.peers import CLIENT_PREFACE, headers
 from tests.api.transport.servers import OPTIONS, holdfast_server
@@ -264,7 +266,7 @@ async def test_number_of_connections_is_limited() -> None:
         channels = [GrpcChannel(address) for _ in range(3)]
         for channel in channels[:2]:
             await channel.unary_unary("/t.T/Echo")(b"")
-        with pytest.raises(grpc.aio.AioRpcError):
+        with pytest.raises(RpcError):
             await channels[2].unary_unary("/t.T/Echo")(b"")
         assert len(server._links) == 2
         for channel in channels:
@@ -311,13 +313,13 @@ async def test_shutdown_is_not_blocked_by_hanging_handlers(
         return b""
 
     server = GrpcServer()
-    methods = {"U": grpc.unary_unary_rpc_method_handler(ignore_cancellation)}
-    server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler("S", methods),))
+    methods = {"U": MethodHandler.unary_unary(ignore_cancellation)}
+    server.add_services((ServiceHandler("S", methods),))
     async with GrpcChannel(await server.listen("127.0.0.1:0")) as channel:
         call = asyncio.create_task(channel.unary_unary("/S/U")(b""))
         await started.wait()
         await server.stop()  # The handler runs until `release` is set.
-        with pytest.raises(grpc.aio.AioRpcError):
+        with pytest.raises(RpcError):
             await call
         release.set()
         await until(lambda: not server._tasks)
@@ -329,7 +331,7 @@ async def test_shutdown_ends_open_streams() -> None:
         await call.write(b"x")
         await call.read()
         await server.stop()
-        with pytest.raises(grpc.aio.AioRpcError, match="stopping"):
+        with pytest.raises(RpcError, match="stopping"):
             await call.read()
         assert handlers.cancelled.is_set()
 

@@ -21,7 +21,9 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport import link, tls_contexts
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.server import GrpcServer
+from holdfast.api.transport.status import RpcError, StatusCode
 from tests.api.transport.servers import OPTIONS, Handlers
+from tests.support import grpcio
 
 
 class FakeCa:
@@ -84,7 +86,7 @@ async def tls_server(
     """
     context = tls_contexts.certificate_context(ca.pem, *ca.issue())
     handlers, server = Handlers(), GrpcServer()
-    server.add_generic_rpc_handlers((handlers.generic(),))
+    server.add_services([handlers.service()])
     tls = tls_contexts.server_context(ca.pem, current or (lambda: context), client_certificate=True)
     try:
         yield await server.listen("127.0.0.1:0", tls)
@@ -100,9 +102,9 @@ async def call_echo(address: str, tls: ssl.SSLContext | None) -> bytes:
 
 async def failure_message(address: str, tls: ssl.SSLContext | None) -> str:
     """Return the explanation that the user sees for a failed connection."""
-    with pytest.raises(grpc.aio.AioRpcError) as excinfo:
+    with pytest.raises(RpcError) as excinfo:
         await call_echo(address, tls)
-    assert excinfo.value.code() is grpc.StatusCode.UNAVAILABLE
+    assert excinfo.value.code() is StatusCode.UNAVAILABLE
     error = ApiError(Reason.UNAVAILABLE, excinfo.value.details() or "")
     return explain(address, error).message.partition(f"{address}: ")[2]
 
@@ -125,7 +127,7 @@ async def test_grpcios_client_and_its_certificate(ca: FakeCa) -> None:
 async def test_grpcios_server_and_our_client(ca: FakeCa) -> None:
     certificate, key = ca.issue()
     server = grpc.aio.server(options=OPTIONS)
-    server.add_generic_rpc_handlers((Handlers().generic(),))
+    server.add_generic_rpc_handlers((grpcio.generic_handler(Handlers("grpcio").service()),))
     credentials = grpc.ssl_server_credentials([(key, certificate)], ca.pem, True)
     port = server.add_secure_port("127.0.0.1:0", credentials)
     await server.start()

@@ -18,12 +18,12 @@ from typing import Any
 
 import grpc
 
-from holdfast.api import grpc_status
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import cluster_pb2_grpc
 from holdfast.api.rpc.v1.resources_pb2 import KindsReply, KindsRequest
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access import Authenticator
 from holdfast.control.access.ca import CertificateAuthority, CertificateLifetimes, open_ca
 from holdfast.control.access.join_tokens import JoinTokens
@@ -43,6 +43,7 @@ from holdfast.control.rpc.interceptors import (
 )
 from holdfast.control.rpc.server import ControlGrpcServer, GrpcListener, serve
 from holdfast.control.store.raft_engine import RaftEngine
+from tests.support import grpcio
 
 
 @dataclass
@@ -113,13 +114,11 @@ async def _stream_identity(
     await asyncio.Event().wait()
 
 
-def _whoami_handler(test_server: AccessServer) -> grpc.GenericRpcHandler:
+def _whoami_handler(test_server: AccessServer) -> ServiceHandler:
     authenticate = test_server.authenticate
     unary_handler = unary("Who/Am", authenticate, KindsRequest, _identity_reply)
     stream_handler = streaming_handler("Who/Stays", authenticate, KindsRequest, _stream_identity)
-    return grpc.method_handlers_generic_handler(
-        "Who", {"Am": unary_handler, "Stays": stream_handler}
-    )
+    return ServiceHandler("Who", {"Am": unary_handler, "Stays": stream_handler})
 
 
 @asynccontextmanager
@@ -200,7 +199,7 @@ async def whoami_on(connection: grpc.aio.Channel, header: str = "") -> str:
         call: Any = connection.unary_unary("/Who/Am")
         reply: bytes = await call(b"", metadata=metadata, timeout=5)
     except grpc.aio.AioRpcError as error:
-        raise grpc_status.from_rpc_error(error) from None
+        raise grpcio.api_error(error) from None
     return " ".join(KindsReply.FromString(reply).kinds[0].short_names)
 
 
@@ -211,7 +210,7 @@ async def call(address: str, endpoint: Endpoint, method: str, request: Any) -> A
         try:
             return await getattr(stub, method)(request, timeout=5)
         except grpc.aio.AioRpcError as error:
-            raise grpc_status.from_rpc_error(error) from None
+            raise grpcio.api_error(error) from None
 
 
 async def expect_error(awaitable: Any) -> ApiError:

@@ -11,13 +11,13 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import aiohttp
-import grpc
 import pytest
 
 from holdfast.api import kubeconfig
 from holdfast.api.client import Client, Endpoint
 from holdfast.api.rpc.v1 import resources_pb2, resources_pb2_grpc, sessions_pb2_grpc
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
+from holdfast.api.transport.status import EOF, RpcError, StatusCode
 from holdfast.runtime.hollow_processes import ECHO_PORT
 from tests.control.dashboard.browser import Browser, browser_at
 from tests.integration.workers.nodes import control_node
@@ -32,7 +32,7 @@ metadata: {name: web}
 spec: {containers: [{name: web, image: web, stdin: true}]}
 """
 _numbers = itertools.count()
-_CODES = {grpc.StatusCode.UNAUTHENTICATED: 401, grpc.StatusCode.PERMISSION_DENIED: 403}
+_CODES = {StatusCode.UNAUTHENTICATED: 401, StatusCode.PERMISSION_DENIED: 403}
 
 
 @pytest.fixture(scope="module")
@@ -86,13 +86,13 @@ async def echo(socket: aiohttp.ClientWebSocketResponse) -> None:
 
 
 async def final_code(call) -> int:
-    with pytest.raises(grpc.aio.AioRpcError) as ended:
+    with pytest.raises(RpcError) as ended:
         await drain(call)
     return _CODES[ended.value.code()]
 
 
 async def drain(call) -> None:
-    while await call.read() is not grpc.aio.EOF:
+    while await call.read() is not EOF:
         pass
 
 

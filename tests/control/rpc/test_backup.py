@@ -10,7 +10,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-import grpc
 import pytest
 
 from holdfast.api import grpc_status
@@ -19,6 +18,7 @@ from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc
 from holdfast.api.tls import keys
+from holdfast.api.transport.status import RpcError
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.features.backups.cluster_service import CONCURRENT_MAX, BackupService
 from holdfast.control.rpc.server import GrpcListener, serve
@@ -56,7 +56,7 @@ class Site:
         try:
             async for reply in call:
                 yield reply.data
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             raise grpc_status.from_rpc_error(error) from None
         finally:
             call.cancel()

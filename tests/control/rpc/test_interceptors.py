@@ -10,12 +10,13 @@ import grpc
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.grpc_status import from_rpc_error
 from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1.resources_pb2 import KindsRequest
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.rpc.interceptors import streaming_handler, unary
 from holdfast.control.rpc.server import GrpcListener, serve
 from holdfast.control.store.engine import ExpiredError, StoreError, UnknownOutcomeError
+from tests.support import grpcio
 
 FAILURES: list[tuple[Exception, Reason, str]] = [
     (ApiError(Reason.CONFLICT, "no, because"), Reason.CONFLICT, "no, because"),
@@ -49,7 +50,7 @@ async def test_failures(
         handler = streaming_handler("T/F", _authenticate, KindsRequest, fail_mid_stream)
     else:
         handler = unary("T/F", _authenticate, KindsRequest, fail)
-    generic = grpc.method_handlers_generic_handler("T", {"F": handler})
+    generic = ServiceHandler("T", {"F": handler})
     server = await serve([GrpcListener(f"unix:{tmp_path}/s")], [generic], [])
     async with grpc.aio.insecure_channel(f"unix:{tmp_path}/s") as channel:
         with pytest.raises(grpc.aio.AioRpcError) as failed:
@@ -59,7 +60,7 @@ async def test_failures(
             else:
                 await channel.unary_unary("/T/F")(b"")
     await server.stop(0)
-    error = from_rpc_error(failed.value)
+    error = grpcio.api_error(failed.value)
     assert error.reason is reason
     assert error.message.startswith(text)
     assert "secret detail" not in error.message

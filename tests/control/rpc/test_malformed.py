@@ -12,9 +12,9 @@ import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.grpc_status import from_rpc_error
 from holdfast.api.rpc.v1 import resources_pb2
 from holdfast.control.verbs import decoding
+from tests.support import grpcio
 from tests.support.registry import config_map, pod
 from tests.support.rpc_server import Site
 
@@ -66,7 +66,7 @@ async def _call_error(channel: grpc.aio.Channel, method: str, request: bytes) ->
     call = channel.unary_unary(f"/holdfast.api.rpc.v1.Resources/{method}")
     with pytest.raises(grpc.aio.AioRpcError) as failed:
         await call(request)
-    return from_rpc_error(failed.value)
+    return grpcio.api_error(failed.value)
 
 
 async def test_malformed_objects_are_refused_whole(
@@ -128,4 +128,4 @@ async def test_malformed_watch_request_is_rejected(raw_channel: grpc.aio.Channel
     call = raw_channel.unary_stream("/holdfast.api.rpc.v1.Resources/Watch")
     with pytest.raises(grpc.aio.AioRpcError) as failed:
         await call(b"\xff\xff\xff").read()
-    assert from_rpc_error(failed.value).reason is Reason.BAD_REQUEST
+    assert grpcio.api_error(failed.value).reason is Reason.BAD_REQUEST

@@ -18,7 +18,6 @@ from typing import Any
 import grpc
 import pytest
 
-from holdfast.api import grpc_status as errors
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, not_leader
@@ -42,6 +41,7 @@ from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.usage import UsageHandler
 from holdfast.control.verbs.verbs import ApiVerbs
 from tests.control.access.server import AccessServer, Clock, access_server, channel
+from tests.support import grpcio
 
 ADMIN = Identity("admin", (ADMINS,))
 
@@ -184,5 +184,5 @@ async def stream_error(call: Any) -> ApiError:
         while await call.read() is not grpc.aio.EOF:
             pass
     except grpc.aio.AioRpcError as error:
-        return errors.from_rpc_error(error)
+        return grpcio.api_error(error)
     raise AssertionError(f"the stream ended without an error: {await call.code()}")

@@ -11,11 +11,11 @@ from typing import Any
 import grpc
 import pytest
 
-from holdfast.api import grpc_status as errors
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2, usage_pb2, usage_pb2_grpc
 from tests.control.sessions.conftest import Control, hello
+from tests.support import grpcio
 from tests.support.async_waiting import until
 
 
@@ -52,7 +52,7 @@ async def _list(channel: Any, resource: str, **selected: str) -> list[usage_pb2.
     try:
         return list((await usage_pb2_grpc.UsageStub(channel).List(request)).items)
     except grpc.aio.AioRpcError as error:
-        raise errors.from_rpc_error(error) from None
+        raise grpcio.api_error(error) from None
 
 
 async def test_usage_lasts_as_long_as_the_session_and_covers_only_own_pods(

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-import grpc
 import pytest
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.identity import Identity, for_controller
 from holdfast.api.rpc.v1.backups_pb2 import BackupObjectsRequest
+from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.server import GrpcServer
 from holdfast.control.features.backups.reader import READS_MAX, RepositoryReader
 from holdfast.control.features.backups.service import NAME, RepositoryBackupsService
 from holdfast.control.registry import Intent, IntentVerb
@@ -52,13 +53,12 @@ async def test_listing_is_subject_to_flow_control(tmp_path: Path) -> None:
     async def authenticate(_context: object) -> Identity:
         return JANE
 
-    world, flow_control, server = await World().boot(), FlowController(), grpc.aio.server()
+    world, flow_control, server = await World().boot(), FlowController(), GrpcServer()
     service = RepositoryBackupsService(world.cache, world.registry, tmp_path, lambda: world.now)
-    server.add_generic_rpc_handlers([service.handler(authenticate, always_leader, flow_control)])
-    port = server.add_insecure_port("127.0.0.1:0")
-    await server.start()
+    server.add_services([service.handler(authenticate, always_leader, flow_control)])
+    address = await server.listen("127.0.0.1:0")
     try:
-        async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
+        async with GrpcChannel(address) as channel:
             assert not [reply async for reply in channel.unary_stream(f"/{NAME}/List")(b"")]
     finally:
         await server.stop(None)

@@ -8,7 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-import grpc
 import pytest
 
 from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
@@ -23,6 +22,7 @@ from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc, resources_pb2, re
 from holdfast.api.rpc.v1 import rotation_pb2 as wire
 from holdfast.api.tls import bootstrap, certificates, credentials, keys, tokens
 from holdfast.api.tls.assertion import Asserter
+from holdfast.api.transport.status import RpcError
 from holdfast.control.access.ca import open_ca
 from holdfast.control.config import ControlConfig
 from holdfast.control.restore import restore
@@ -106,7 +106,7 @@ async def test_the_ca_waits_for_its_users_and_leaves_the_old_key_worthless(tmp_p
         assert old.ca_pem not in new_pem and credentials.load(node_files).ca_pem == new_pem
         with pytest.raises(ApiError, match="retired"):
             await old_client.status()
-        with pytest.raises(grpc.aio.AioRpcError, match="retired"):
+        with pytest.raises(RpcError, match="retired"):
             _ = [reply async for reply in watch]
         with pytest.raises(ApiError, match="another cluster"):
             await call_with(

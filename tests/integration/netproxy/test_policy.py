@@ -22,7 +22,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.rpc.v1 import policies_pb2_grpc
+from holdfast.api.rpc.v1 import policies_pb2
 from holdfast.api.rpc.v1.policies_pb2 import (
     DeniedConnection,
     NodePolicyRule,
@@ -31,6 +31,7 @@ from holdfast.api.rpc.v1.policies_pb2 import (
     PolicyUpdate,
 )
 from holdfast.api.tls import credentials
+from holdfast.api.transport import servicers
 from holdfast.api.transport.server import GrpcServer
 from holdfast.control.access.ca import open_ca
 from holdfast.control.access.listeners import ServerCertificate
@@ -360,7 +361,7 @@ async def test_replacing_tables_rejects_no_allowed_connection(lab: PolicyLab) ->
     assert int(rejected) == 0
 
 
-class FakePoliciesService(policies_pb2_grpc.PoliciesServicer):
+class FakePoliciesService:
     """A leader that sends what the test puts into `updates`, where None ends the stream."""
 
     def __init__(self) -> None:
@@ -409,7 +410,7 @@ async def follow_a_leader(lab: PolicyLab, directory: Path) -> None:
     """
     leader, server = FakePoliciesService(), GrpcServer()
     ca = open_ca(directory / "control", time.time, random.SystemRandom())
-    policies_pb2_grpc.add_PoliciesServicer_to_server(leader, server)
+    server.add_services([servicers.service_handler(policies_pb2, "Policies", leader)])
     address = await server.listen("127.0.0.1:0", ServerCertificate(ca, ()).mutual_tls())
     credentials.save(directory / "credentials", ca.admin([address]))
     pods = [pod("a", A), pod("b", B, "default/closed")]

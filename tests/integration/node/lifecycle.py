@@ -9,12 +9,13 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from grpc_health.v1 import health_pb2, health_pb2_grpc
+from grpc_health.v1 import health_pb2
 from grpc_health.v1.health import aio as health_aio
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.kinds.columns import pods as columns
 from holdfast.api.objects import conditions
+from holdfast.api.transport import servicers
 from holdfast.api.transport.server import GrpcServer
 from tests.integration.node.harness import (
     SLEEP,
@@ -45,7 +46,7 @@ async def probes(world: ScenarioCluster) -> None:
         startupProbe={**file_probe, "failureThreshold": 1, "terminationGracePeriodSeconds": 1},
     )
     health, server = health_aio.HealthServicer(), GrpcServer()
-    health_pb2_grpc.add_HealthServicer_to_server(health, server)
+    server.add_services([servicers.service_handler(health_pb2, "Health", health)])
     await health.set("", health_pb2.HealthCheckResponse.NOT_SERVING)
     port = int((await server.listen("0.0.0.0:0")).rpartition(":")[2])
     grpc_probed = container(

@@ -10,9 +10,8 @@ import contextlib
 import sys
 from urllib.parse import urlsplit
 
-import grpc
-
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError
 
 CALL_S = 1.5
 """The timeout of the call. It is shorter than h2specd's timeout for a test case."""
@@ -22,7 +21,7 @@ LINGER_S = 0.3
 
 async def _call(address: str) -> None:
     async with GrpcChannel(address) as channel:
-        with contextlib.suppress(grpc.aio.AioRpcError):  # h2specd decides the result.
+        with contextlib.suppress(RpcError):  # h2specd decides the result.
             await channel.unary_unary("/t.T/Echo")(b"x", timeout=CALL_S)
         await asyncio.sleep(LINGER_S)
 

@@ -9,8 +9,10 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
-import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
+from holdfast.api.transport.status import StatusCode
 
 _Field = descriptor_pb2.FieldDescriptorProto
 _INT, _TEXT, _BYTES = _Field.TYPE_INT32, _Field.TYPE_STRING, _Field.TYPE_BYTES
@@ -76,7 +78,7 @@ async def _abort_if_requested(request: Any, context: Any) -> None:
     """Abort with the status that the request asks for, if any."""
     status = request.response_status
     if status.code:
-        code = next(candidate for candidate in grpc.StatusCode if candidate.value[0] == status.code)
+        code = next(candidate for candidate in StatusCode if candidate.value == status.code)
         await context.abort(code, status.message)
 
 
@@ -113,20 +115,18 @@ async def _empty(_request: Any, _context: Any) -> Any:
     return M["Empty"]()
 
 
-def service() -> grpc.GenericRpcHandler:
+def service() -> ServiceHandler:
     """Return the handler to add to a server."""
 
     def method(factory: Any, behaviour: Any, request: str) -> Any:
         return factory(behaviour, M[request].FromString, lambda reply: reply.SerializeToString())
 
-    unary, stream = grpc.unary_unary_rpc_method_handler, grpc.stream_stream_rpc_method_handler
+    unary, stream = MethodHandler.unary_unary, MethodHandler.stream_stream
     methods = {
         "EmptyCall": method(unary, _empty, "Empty"),
         "UnaryCall": method(unary, _unary, "SimpleRequest"),
-        "StreamingInputCall": method(grpc.stream_unary_rpc_method_handler, _input, "InputRequest"),
-        "StreamingOutputCall": method(
-            grpc.unary_stream_rpc_method_handler, _output, "OutputRequest"
-        ),
+        "StreamingInputCall": method(MethodHandler.stream_unary, _input, "InputRequest"),
+        "StreamingOutputCall": method(MethodHandler.unary_stream, _output, "OutputRequest"),
         "FullDuplexCall": method(stream, _duplex, "OutputRequest"),
     }
-    return grpc.method_handlers_generic_handler("grpc.testing.TestService", methods)
+    return ServiceHandler("grpc.testing.TestService", methods)

@@ -187,7 +187,7 @@ async def test_our_client(suites: Path) -> None:
 async def test_calls_of_grpc_go(suites: Path) -> None:
     client = await program(suites, "client")
     server = GrpcServer()
-    server.add_generic_rpc_handlers((interop.service(),))
+    server.add_services((interop.service(),))
     port = (await server.listen("127.0.0.1:0")).rpartition(":")[2]
     server_flags = ("-server_host", "127.0.0.1", "-server_port", port)
     try:

@@ -11,11 +11,13 @@ import grpc.aio
 
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2 as wire
 from holdfast.api.deviceplugin.v1beta1 import deviceplugin_pb2_grpc as calls
+from holdfast.api.transport import servicers
+from tests.support import grpcio
 
 RESOURCE = "example.com/lamp"
 
 
-class FakeDevicePlugin(calls.DevicePluginServicer):
+class FakeDevicePlugin:
     """A plugin for the made-up devices `example.com/lamp`.
 
     `healthy` maps device IDs to their health. `prefers` lists the IDs that GetPreferredAllocation
@@ -40,8 +42,8 @@ class FakeDevicePlugin(calls.DevicePluginServicer):
         """Serve the plugin and register it with the agent. Stop serving on exit."""
         async with grpc.aio.insecure_channel(f"unix:{self.directory}/kubelet.sock") as agent:
             await agent.channel_ready()  # A starting agent deletes the directory's sockets.
-        server = grpc.aio.server()
-        calls.add_DevicePluginServicer_to_server(self, server)
+        handler = servicers.service_handler(wire, "DevicePlugin", self)
+        server = grpc.aio.server(handlers=[grpcio.generic_handler(handler)])
         server.add_insecure_port(f"unix:{self.directory}/lamp.sock")
         await server.start()
         try:

@@ -13,7 +13,6 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 
 import aiohttp
-import grpc
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -25,6 +24,7 @@ from holdfast.api.rbac.v1 import rbac_pb2 as rbac
 from holdfast.api.rpc.v1 import cluster_pb2, cluster_pb2_grpc, node_metrics_pb2_grpc
 from holdfast.api.tls import bootstrap, tokens
 from holdfast.api.transport import tls_contexts
+from holdfast.api.transport.status import RpcError
 from holdfast.control.config import ControlConfig
 from holdfast.control.main import ControlNode
 from holdfast.node import hollow
@@ -215,7 +215,7 @@ async def test_a_node_gets_no_certificate_for_the_port_of_another_server(cluster
 
 async def test_only_nodes_may_relay(cluster):
     call = node_metrics_pb2_grpc.KubeletRelayStub(cluster.admin.channel).Connect()
-    with pytest.raises(grpc.aio.AioRpcError, match="only nodes may relay"):
+    with pytest.raises(RpcError, match="only nodes may relay"):
         await call.read()
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import grpc
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_health.v1.health import aio as health_aio
@@ -21,11 +22,12 @@ async def run_grpc_probe(port: int, service: str = "", timeout_s: int = 5) -> pr
 
 
 async def test_serving_status_decides_the_result():
-    server = GrpcServer()
+    server = grpc.aio.server()
     servicer = health_aio.HealthServicer()
     health_pb2_grpc.add_HealthServicer_to_server(servicer, server)
     await servicer.set("ill", health_pb2.HealthCheckResponse.NOT_SERVING)
-    port = int((await server.listen("127.0.0.1:0")).rpartition(":")[2])
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
     try:
         assert await run_grpc_probe(port) == (True, "")
         assert await run_grpc_probe(port, "ill") == (

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import asyncio
 
-import grpc
-
 from holdfast.api.client import Write, WriteVerb
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import not_leader
 from holdfast.api.grpc_status import abort
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
-from holdfast.api.rpc.v1 import sessions_pb2_grpc
+from holdfast.api.transport.status import EOF
 
 INTERVAL_MS = 300
 
 
-class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
+class FakeSessionsService:
     """A Sessions service that replies as the test specifies and records what it receives."""
 
     def __init__(self):
@@ -37,7 +35,7 @@ class FakeSessionsService(sessions_pb2_grpc.SessionsServicer):
             await abort(context, not_leader("another leads", [self.leader]))
         await self.may_welcome.wait()
         await context.write(wire.ControlMessage(welcome=self.welcome))
-        while (message := await context.read()) is not grpc.aio.EOF:
+        while (message := await context.read()) is not EOF:
             self.received.append(message)
             if self.error is not None:
                 await abort(context, self.error)

@@ -18,10 +18,9 @@ from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.rpc.v1 import (
     resources_pb2,
-    resources_pb2_grpc,
     sessions_pb2,
-    sessions_pb2_grpc,
 )
+from holdfast.api.transport import servicers
 from holdfast.api.transport.server import GrpcServer
 from holdfast.node.hollow import hollow_node_info
 from holdfast.node.pod_manager import PodManager
@@ -33,7 +32,7 @@ from tests.node.uplink.sessions import FakeSessionsService, write
 from tests.support.async_waiting import until
 
 
-class FakeResourcesService(resources_pb2_grpc.ResourcesServicer):
+class FakeResourcesService:
     """A Resources service that accepts every write. The event `came` is set by the first write."""
 
     def __init__(self):
@@ -78,8 +77,8 @@ async def test_ticket_for_a_mirror_pod_targets_the_static_pod(tmp_path):
 async def running_uplink(address, service):
     """Yield an uplink, its timers and the Resources service that gets its writes."""
     server, resources = GrpcServer(), FakeResourcesService()
-    sessions_pb2_grpc.add_SessionsServicer_to_server(service, server)
-    resources_pb2_grpc.add_ResourcesServicer_to_server(resources, server)
+    server.add_services([servicers.service_handler(sessions_pb2, "Sessions", service)])
+    server.add_services([servicers.service_handler(resources_pb2, "Resources", resources)])
     await server.listen(address)
     node_info = hollow_node_info(0, "n1", {}, "v")
     timers = TimerHeap(SteadyClock())

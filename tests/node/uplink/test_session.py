@@ -12,7 +12,7 @@ from holdfast.api.client import Client, Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.grpc_status import status_bytes
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
-from holdfast.api.rpc.v1 import sessions_pb2_grpc
+from holdfast.api.transport import servicers
 from holdfast.api.transport.server import GrpcServer
 from holdfast.control.sessions import liveness
 from holdfast.control.sessions.session import ACK_EVERY
@@ -32,7 +32,7 @@ async def session(path, hooks=None, interval_ms=INTERVAL_MS):
     server = GrpcServer()
     service = FakeSessionsService()
     service.welcome.beat_interval_ms = interval_ms
-    sessions_pb2_grpc.add_SessionsServicer_to_server(service, server)
+    server.add_services([servicers.service_handler(wire, "Sessions", service)])
     address = f"unix:{path}/sessions.sock"
     await server.listen(address)
     opened = asyncio.Event()
@@ -257,7 +257,7 @@ async def test_session_follows_a_redirect_to_the_leader(tmp_path):
     async with session(tmp_path) as leader:
         server, follower = GrpcServer(), FakeSessionsService()
         follower.leader = f"unix:{tmp_path}/sessions.sock"
-        sessions_pb2_grpc.add_SessionsServicer_to_server(follower, server)
+        server.add_services([servicers.service_handler(wire, "Sessions", follower)])
         address = f"unix:{tmp_path}/follower.sock"
         await server.listen(address)
         opened = asyncio.Event()

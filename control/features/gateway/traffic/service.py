@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.identity import Identity
 from holdfast.api.log_files import log_patterns
 from holdfast.api.objects.rules.hpa import ROUTE_RESOURCES
 from holdfast.api.rpc.v1 import traffic_pb2 as wire
+from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.api.transport.servercall import ServerCall
 from holdfast.control.access import authorize
 from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.audit import recording
@@ -26,7 +26,6 @@ from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.features.gateway.traffic.series import route_usage
 from holdfast.control.rpc.interceptors import (
     Authenticate,
-    Context,
     bidirectional_handler,
     flow_controlled,
     streaming_handler,
@@ -61,7 +60,7 @@ class TrafficServices:
         self._flow_control = flow_control
         self._clock = clock
 
-    def handlers(self) -> list[grpc.GenericRpcHandler]:
+    def handlers(self) -> list[ServiceHandler]:
         """Return the handlers to register with the gRPC server."""
         authenticate = self._authenticate
         report = bidirectional_handler(
@@ -75,11 +74,11 @@ class TrafficServices:
             ),
         }
         return [
-            grpc.method_handlers_generic_handler(f"{_PACKAGE}.GatewayTraffic", {"Report": report}),
-            grpc.method_handlers_generic_handler(f"{_PACKAGE}.Routes", routes),
+            ServiceHandler(f"{_PACKAGE}.GatewayTraffic", {"Report": report}),
+            ServiceHandler(f"{_PACKAGE}.Routes", routes),
         ]
 
-    async def _report(self, identity: Identity, context: Context) -> None:
+    async def _report(self, identity: Identity, context: ServerCall) -> None:
         await self._require()
         await self._monitor.serve(identity, context)
 

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any, cast
 
-import grpc
-
+from holdfast.api.transport.handlers import MethodHandler, ServiceHandler
 from holdfast.api.transport.server import GrpcServer
+from holdfast.api.transport.status import StatusCode
 from holdfast.control.raft.messages import EntryType, MessageType, RaftEntry, RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember
 from holdfast.control.raft.wire import codec
@@ -24,12 +24,12 @@ class RecordingServer(asyncio.Event):
         self.streams: dict[str, list[RaftMessage]] = {"Beats": [], "Appends": []}
         self._remaining = count
 
-    def handler(self) -> grpc.GenericRpcHandler:
+    def handler(self) -> ServiceHandler:
         methods: dict[str, Any] = {
-            name: grpc.stream_stream_rpc_method_handler(self._method(received))
+            name: MethodHandler.stream_stream(self._method(received))
             for name, received in self.streams.items()
         }
-        return grpc.method_handlers_generic_handler(NAME, methods)
+        return ServiceHandler(NAME, methods)
 
     def _method(self, received: list[RaftMessage]) -> Any:
         async def method(requests: AsyncIterator[bytes], _context: Any) -> None:
@@ -53,7 +53,7 @@ async def test_an_empty_append_does_not_overtake_one_with_entries() -> None:
         )
     ]
     recorder, server = RecordingServer(len(sent)), GrpcServer()
-    server.add_generic_rpc_handlers([recorder.handler()])
+    server.add_services([recorder.handler()])
     address = await server.listen("127.0.0.1:0")
     no_member = cast(LocalMember, None)  # No stream fails here, so it is never called.
     peer = RaftPeer(2, address, no_member, lambda: None, ())
@@ -77,17 +77,17 @@ class Unreachable(asyncio.Event):
 class RejectingServer:
     """A Raft server that aborts every stream immediately."""
 
-    def handler(self) -> grpc.GenericRpcHandler:
-        methods: dict[str, Any] = {"Beats": grpc.stream_stream_rpc_method_handler(self._end)}
-        return grpc.method_handlers_generic_handler(NAME, methods)
+    def handler(self) -> ServiceHandler:
+        methods: dict[str, Any] = {"Beats": MethodHandler.stream_stream(self._end)}
+        return ServiceHandler(NAME, methods)
 
     async def _end(self, _requests: AsyncIterator[bytes], context: Any) -> None:
-        await context.abort(grpc.StatusCode.PERMISSION_DENIED, "not you")
+        await context.abort(StatusCode.PERMISSION_DENIED, "not you")
 
 
 async def test_a_close_waits_for_connections_that_broke_just_before() -> None:
     server, local_member = GrpcServer(), Unreachable()
-    server.add_generic_rpc_handlers([RejectingServer().handler()])
+    server.add_services([RejectingServer().handler()])
     address = await server.listen("127.0.0.1:0")
     peer = RaftPeer(2, address, cast(LocalMember, local_member), lambda: None, ())
     peer.put(RaftMessage(MessageType.HEARTBEAT, to=2, sender=1, term=1))

@@ -12,7 +12,6 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-import grpc
 import pytest
 from structlog.testing import capture_logs
 
@@ -20,6 +19,7 @@ from holdfast.api import build_info, identity, release
 from holdfast.api.tls import certificates, keys
 from holdfast.api.transport import tls_contexts
 from holdfast.api.transport.channel import GrpcChannel
+from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.control.access.ca import CertificateAuthority, open_ca
 from holdfast.control.access.listeners import ServerCertificate
 from holdfast.control.raft.wire.transport import ADDRESS, CLUSTER, FROM, TO, GrpcRaftTransport
@@ -49,13 +49,12 @@ class GrpcGroup(Group):
         return tls_contexts.client_context(self.ca.pem, pem, keys.to_pem(key))
 
     async def start(self, member: int, voters: tuple[int, ...] | None = None) -> RaftEngine:
-        deferred = DeferredHandler()
         certificate = ServerCertificate(self.ca, ["127.0.0.1"])
         listener = GrpcListener(self.addresses.get(member, "127.0.0.1:0"), certificate.mutual_tls())
-        server = self.servers[member] = await serve([listener], [deferred], [])
+        server = self.servers[member] = await serve([listener], [], [])
         self.addresses[member] = server.addresses[0]
         transport = GrpcRaftTransport(server.addresses[0], lambda: self.tls(member), identify)
-        deferred.handler = transport.handler()
+        server._server.add_services([transport.handler()])  # The transport needs the port first.
         engine = self.engines[member] = RaftEngine(
             self._path / str(member),
             Random(member).randrange,
@@ -75,18 +74,6 @@ class GrpcGroup(Group):
         for server in self.servers.values():
             await server.stop(0)
         await super().stop()
-
-
-class DeferredHandler(grpc.GenericRpcHandler):  # type: ignore[misc]
-    """A gRPC handler whose delegate is set once the server's port is known."""
-
-    handler: grpc.GenericRpcHandler
-
-    def service(self, details: Any) -> Any:
-        return self.handler.service(details)
-
-    def service_name(self) -> str:
-        return "late"
 
 
 async def identify(context: Any) -> int:
@@ -185,9 +172,9 @@ async def test_call_with_wrong_identity_is_rejected(
     call = channel.stream_stream("/holdfast.api.raft.v1.Raft/Beats")(
         metadata=tuple(metadata.items())
     )
-    with pytest.raises(grpc.aio.AioRpcError, match=message_part) as excinfo:
+    with pytest.raises(RpcError, match=message_part) as excinfo:
         await call.read()
-    assert excinfo.value.code() is grpc.StatusCode.PERMISSION_DENIED
+    assert excinfo.value.code() is StatusCode.PERMISSION_DENIED
     await channel.close()
     await group.stop()
 

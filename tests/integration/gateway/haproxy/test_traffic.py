@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-import grpc
 import pytest
 
 from holdfast.api.client import Client, Endpoint
@@ -17,6 +16,7 @@ from holdfast.api.identity import Identity, for_gateway
 from holdfast.api.rpc.v1.traffic_pb2 import AccessLogRequest, RouteUsageRequest
 from holdfast.api.rpc.v1.traffic_pb2_grpc import RoutesStub
 from holdfast.api.transport.server import GrpcServer
+from holdfast.api.transport.status import RpcError
 from holdfast.control.features.gateway.traffic.log_reader import AccessLogReader
 from holdfast.control.features.gateway.traffic.monitor import TrafficMonitor
 from holdfast.control.features.gateway.traffic.service import TrafficServices
@@ -49,7 +49,7 @@ async def test_requests_are_reported_while_held_in_flight_and_finished(tmp_path:
         services = TrafficServices(
             monitor, world.cache, _as_gateway, always_leader, FlowController(), lambda: world.now
         )
-        server.add_generic_rpc_handlers(services.handlers())
+        server.add_services(services.handlers())
         address = await server.listen("127.0.0.1:0", None)
         stack.push_async_callback(server.stop, None)
         client = await stack.enter_async_context(Client.connect(Endpoint((address,))))
@@ -77,9 +77,9 @@ async def test_requests_are_reported_while_held_in_flight_and_finished(tmp_path:
         assert f" service=echo pod=pod-{echo.port} trace=" in chunk.lines[0].text
 
         stub: Any = RoutesStub(client.channel)
-        with pytest.raises(grpc.aio.AioRpcError, match='cannot list resource "pods"'):
+        with pytest.raises(RpcError, match='cannot list resource "pods"'):
             await stub.Top(RouteUsageRequest(namespace="shop"))
-        with pytest.raises(grpc.aio.AioRpcError, match='cannot get resource "pods/log"'):
+        with pytest.raises(RpcError, match='cannot get resource "pods/log"'):
             await stub.Logs(AccessLogRequest(route=item.route.owner)).read()
 
 

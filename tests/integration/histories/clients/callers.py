@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable, Mapping
 from typing import Any, Protocol
 
-import grpc
 from google.protobuf.message import Message
 
 from holdfast.api import grpc_status
@@ -19,6 +18,7 @@ from holdfast.api.client.channels import Channels
 from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import cluster_pb2, resources_pb2
+from holdfast.api.transport.status import RpcError
 
 SERVICE = "/holdfast.api.rpc.v1.Resources/"
 STATUS = "/holdfast.api.rpc.v1.Cluster/Status"
@@ -73,7 +73,7 @@ class Members:
         method = self._channels[member].channel().unary_unary(path, _serialize, read)
         try:
             return await method(request, timeout_s)
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             raise grpc_status.from_rpc_error(error) from None
 
     async def watch(
@@ -86,7 +86,7 @@ class Members:
         try:
             async for reply in call:
                 yield reply
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             raise grpc_status.from_rpc_error(error) from None
         finally:
             call.cancel()

@@ -6,12 +6,11 @@ import asyncio
 import re
 from typing import TYPE_CHECKING
 
-import grpc
-
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity, federation_member_name
 from holdfast.api.rpc.v1.challenges_pb2 import PresentChallengesReply, PresentChallengesRequest
 from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.api.values import names
 from holdfast.control.features.gateway.certificates import http01
 from holdfast.control.features.gateway.certificates.orders import HOSTS_MAX, OrderFailedError
@@ -48,11 +47,11 @@ class ChallengesService:
 
     def handler(
         self, authenticate: Authenticate, require: RequireLeader, flow_control: FlowController
-    ) -> grpc.GenericRpcHandler:
+    ) -> ServiceHandler:
         """Return the handler to register with the gRPC server."""
         method = leader_only(require, flow_controlled(flow_control, self.present))
         present = unary("Challenges/Present", authenticate, PresentChallengesRequest, method)
-        return grpc.method_handlers_generic_handler(NAME, {"Present": present})
+        return ServiceHandler(NAME, {"Present": present})
 
     async def present(
         self, request: PresentChallengesRequest, identity: Identity
