@@ -23,6 +23,7 @@ from holdfast.api.bulk.object_watch import RETRY_S, TRANSIENT_REASONS
 from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, CauseReason, Reason, tolerating
 from holdfast.api.feature_table import register_features
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -260,7 +261,7 @@ async def wait_until_allowed(client: Client, pods: Sequence[Any]) -> None:
     The server makes the decision. This only works out when a retry is worthwhile.
     """
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(RETRY_MAX_S):
+        async with concurrency.timeout(RETRY_MAX_S):
             with tolerating(*TRANSIENT_REASONS):
                 await _watch_budgets(client, pods)
             await asyncio.sleep(RETRY_S)

@@ -6,7 +6,6 @@ no suggestions instead of a message, because the command line is still incomplet
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.errors import ApiError
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -100,7 +100,7 @@ def _names(context: click.Context, word: str, prefix: str = "") -> list[str]:
 
     async def work(client: Client) -> None:
         namespace = target.namespace if kind.namespaced else ""
-        async with asyncio.timeout(TIMEOUT_S):
+        async with concurrency.timeout(TIMEOUT_S):
             listing = await client.list(kind.resource, namespace, limit=NAMES_MAX, stale=True)
         names.extend(prefix + message.metadata.name for message in listing.objects)
 

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport import tunnels
 from holdfast.api.transport.routes import DIRECT, ServerRoute
+from holdfast.system.process import concurrency
 
 CONNECT_S = 10.0
 CONNECTIONS_MAX = 256
@@ -35,7 +36,7 @@ async def relay_to(
     async def connect() -> _Streams:
         host, server_port = url.hostname or "", url.port or 443
         open_tls = partial(asyncio.open_connection, ssl=tls, server_hostname=route.tls_name(host))
-        async with asyncio.timeout(CONNECT_S):
+        async with concurrency.timeout(CONNECT_S):
             if route.proxy_url:
                 return await open_tls(
                     sock=await tunnels.connect(route.proxy_url, host, server_port)

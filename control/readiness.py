@@ -18,6 +18,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import Identity
 from holdfast.control.access import RequestCredentials
 from holdfast.control.store.engine import Engine, StoreError
+from holdfast.system.process import concurrency
 
 WAIT_S = 1.0
 """How long a request waits for this control node to catch up before it is rejected."""
@@ -93,7 +94,7 @@ class ReadinessGate:
 
     async def _wait(self) -> None:
         try:
-            async with asyncio.timeout(WAIT_S):
+            async with concurrency.timeout(WAIT_S):
                 await self._caught_up.wait()
         except TimeoutError:
             raise ApiError(Reason.UNAVAILABLE, BEHIND) from None

@@ -28,6 +28,7 @@ from holdfast.netproxy import subprocesses
 from holdfast.netproxy.filters import PortChanges
 from holdfast.netproxy.forwarding import PortProtocol, ServiceEndpoint, ServicePort, is_within
 from holdfast.system.network.ip_families import IpRange, family_of
+from holdfast.system.process import concurrency
 
 FORGET_MAX = 256
 """The most flows or endpoints that are deleted one by one.
@@ -256,7 +257,7 @@ async def _run_all(commands: list[tuple[str, ...]]) -> list[str]:
     outputs = []
     for command in commands:
         try:
-            async with asyncio.timeout(RUN_TIMEOUT_S):
+            async with concurrency.timeout(RUN_TIMEOUT_S):
                 outputs.append(await _run(command))
         except (OSError, TimeoutError) as error:
             log.warning("stale flows stay until they time out", why=str(error) or "timeout")

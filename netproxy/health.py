@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from holdfast.netproxy.forwarding import IPV4_ONLY
 from holdfast.system.network import ip_families
+from holdfast.system.process import concurrency
 
 EVERY_ADDRESS = "0.0.0.0"  # noqa: S104  # Listen on all addresses, like NodePorts.
 REQUEST_S = 5.0
@@ -104,7 +105,7 @@ class HealthCheckServer:
             with contextlib.suppress(
                 OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError
             ):
-                async with asyncio.timeout(REQUEST_S):
+                async with concurrency.timeout(REQUEST_S):
                     request = await reader.readuntil(b"\r\n\r\n")
                     if check := self._checks.get(port):
                         writer.write(self._respond(request, check))

@@ -17,6 +17,7 @@ from holdfast.netproxy.routes.router import PROBE_INTERVAL_S, PodRouter
 from holdfast.netproxy.wireguard import device
 from holdfast.system.metrics import unix_socket
 from holdfast.system.network import ip_families
+from holdfast.system.process import concurrency
 
 PEERS_MAX = 128
 QUERY_BYTES_MAX = 64 << 10
@@ -44,7 +45,7 @@ async def _respond(
     with contextlib.closing(writer), contextlib.suppress(OSError, DecodeError):
         if seats.locked():
             return
-        async with seats, asyncio.timeout(TIMEOUT_S):
+        async with seats, concurrency.timeout(TIMEOUT_S):
             data = b""
             while part := await reader.read(QUERY_BYTES_MAX - len(data)):
                 data += part

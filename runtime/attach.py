@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from holdfast.api.transport import spdy
 from holdfast.runtime.interface import ContainerRuntimeError, OutputStream, RuntimeErrorCode
+from holdfast.system.process import concurrency
 
 ANSWER_S = 10.0
 """The timeout for connecting to the streaming server and opening the streams."""
@@ -152,7 +153,7 @@ async def attach(
         raise ContainerRuntimeError(RuntimeErrorCode.NOT_SUPPORTED, message)
     writer = None
     try:
-        async with asyncio.timeout(ANSWER_S):
+        async with concurrency.timeout(ANSWER_S):
             reader, writer = await asyncio.open_connection(
                 parts.hostname, parts.port, limit=HEAD_BYTES_MAX
             )

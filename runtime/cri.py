@@ -65,6 +65,7 @@ from holdfast.runtime.processes import NAMESPACE, TaskService
 from holdfast.runtime.runtime_config import RuntimeConfig
 from holdfast.runtime.specs import DnsRedirect
 from holdfast.system.network import ip_families
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import shield
 
 _Reply = TypeVar("_Reply")
@@ -421,7 +422,7 @@ class CriRuntime:
         the command may be fine, and one that has just recovered gets `limit_s` once more.
         """
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(limit_s):
+            async with concurrency.timeout(limit_s):
                 return await shield(call)
         try:
             await self.version()
@@ -429,7 +430,7 @@ class CriRuntime:
             message = f"the runtime does not answer on {self._socket}"
             raise ContainerRuntimeError(RuntimeErrorCode.UNAVAILABLE, message) from None
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(limit_s):
+            async with concurrency.timeout(limit_s):
                 return await call
         message = "the command timed out, and its output is still open"
         raise ContainerRuntimeError(RuntimeErrorCode.TIMEOUT, message)

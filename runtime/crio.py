@@ -14,6 +14,7 @@ from typing import Any
 
 from holdfast.runtime.interface import ContainerRuntimeError, ImageMount, RuntimeErrorCode
 from holdfast.runtime.runtime_config import RuntimeConfig
+from holdfast.system.process import concurrency
 
 TIMEOUT_S = 5.0
 REPLY_BYTES_MAX = 1 << 20
@@ -22,7 +23,7 @@ REPLY_BYTES_MAX = 1 << 20
 async def read_config(socket: Path) -> dict[str, Any]:
     """Return the table `crio` of the running configuration. Raises ContainerRuntimeError."""
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with concurrency.timeout(TIMEOUT_S):
             reader, writer = await asyncio.open_unix_connection(socket)
             with contextlib.closing(writer):
                 writer.write(b"GET /config HTTP/1.0\r\n\r\n")  # The reply is then never chunked.

@@ -36,7 +36,7 @@ from holdfast.runtime.interface import (
     OutputStream,
     RuntimeErrorCode,
 )
-from holdfast.system.process import file_descriptors
+from holdfast.system.process import concurrency, file_descriptors
 from holdfast.system.process.concurrency import uninterrupted
 
 _Reply = TypeVar("_Reply")
@@ -113,7 +113,7 @@ class TaskService:
                 self._signalled.add(container_id)
                 stack.callback(self._signalled.discard, container_id)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(grace_s):
+                async with concurrency.timeout(grace_s):
                     await file_descriptors.wait_readable(pidfd)
         return True
 
@@ -294,7 +294,7 @@ class TaskProcess:
             if self._pid:
                 _hang_up(self._pid, self._ids["container_id"])
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(HANGUP_S):
+                    async with concurrency.timeout(HANGUP_S):
                         await self.exit_code()
             await self._request(self._tasks.DeleteProcess, wire.DeleteProcessRequest(**self._ids))
         except ContainerRuntimeError:
@@ -326,7 +326,7 @@ def _reason(message: str) -> str:
 async def _open_stdin(path: str) -> int:
     """Open the stdin pipe for writing, waiting for the shim to open its end in the background."""
     try:
-        async with asyncio.timeout(INPUT_OPEN_S):
+        async with concurrency.timeout(INPUT_OPEN_S):
             while True:
                 try:
                     return os.open(path, os.O_WRONLY | os.O_NONBLOCK)

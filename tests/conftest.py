@@ -27,13 +27,10 @@ from xdist.remote import Producer  # type: ignore[import-untyped]
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
 from holdfast.cli.cluster import privileges
-from holdfast.system.process import concurrency
 from tests import durations
 from tests.sampling import sample
 from tests.suites import ROOT, suites_of
 
-# Test the code as Holdfast's own programs run it.
-concurrency.correct_asyncio_timeout()
 # As in the etcd client: grpcio's fork handlers can crash a child, and its log lines are noise.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")

@@ -11,6 +11,7 @@ from holdfast.api.bulk import batching
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, Reason
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -125,7 +126,7 @@ async def wait_until_established(client: Client, applied: Iterable[BulkKey]) -> 
         return
     pending = dict.fromkeys(keys)
     try:
-        async with asyncio.timeout(ESTABLISHED_TIMEOUT_S):
+        async with concurrency.timeout(ESTABLISHED_TIMEOUT_S):
             async for key, message in watch_objects(client, keys):
                 if message is None or _has_established_condition(message):
                     pending.pop(key, None)

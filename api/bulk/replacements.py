@@ -19,6 +19,7 @@ from holdfast.api.objects import eviction, owners, readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import LEAVING
 from holdfast.api.objects.surge import should_replace_first
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
@@ -52,7 +53,7 @@ async def replace_last_pods(
                 on_waiting(f"deployment/{deployment} ({key[1]}) starts on another node first")
                 started.append(key)
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(TIMEOUT_S):
+        async with concurrency.timeout(TIMEOUT_S):
             for key in started:
                 with tolerating(Reason.NOT_FOUND):
                     await _wait(client, *key)

@@ -11,7 +11,6 @@ to wait before them. Every function raises ApiError.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -38,6 +37,7 @@ from holdfast.applications.model.service_workloads import has_ended
 from holdfast.applications.operations import container_restarts, operations, services, stand_ins
 from holdfast.applications.operations.removal import STOP_MARGIN_S, wait_until_gone
 from holdfast.applications.planner import image_volumes
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
@@ -373,7 +373,10 @@ async def _load(
     busy = None
     with contextlib.suppress(TimeoutError):
         timeout_s = None if observer is None else observer.timeout_s
-        async with asyncio.timeout(timeout_s), contextlib.aclosing(application.follow()) as changes:
+        async with (
+            concurrency.timeout(timeout_s),
+            contextlib.aclosing(application.follow()) as changes,
+        ):
             async for releases in changes:
                 busy = next((r for r in releases if _is_in_the_way(r, only_stops=only_stops)), None)
                 if busy is None or observer is None:
@@ -610,7 +613,7 @@ async def _wait_for_no_pods(deployed: _Deployed, awaited: Sequence[DeployedServi
     grace_s = max(grace_s, deployed.options.grace_s or 0)
     remaining, changes = [each.name for each in awaited], services.follow_pods(application)
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(grace_s + STOP_MARGIN_S), contextlib.aclosing(changes):
+        async with concurrency.timeout(grace_s + STOP_MARGIN_S), contextlib.aclosing(changes):
             async for pods in changes:
                 unfinished = [pod for pod in pods if not readiness.pod_finished(pod)]
                 remaining = [each.name for each in awaited if each.pods_among(unfinished)]

@@ -29,6 +29,7 @@ from holdfast.applications.model.names import CLAIM, ObjectName
 from holdfast.applications.model.service_workloads import has_ended
 from holdfast.applications.model.stops import STOPPED
 from holdfast.applications.operations.client import ApplicationClient, follow_list
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
@@ -192,7 +193,7 @@ async def wait_until_gone(application: ApplicationClient, resource: str, name: s
     fields = f"metadata.name={name}"
     found = follow_list(application.client, resource, application.namespace, fields=fields)
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(STOP_MARGIN_S), contextlib.aclosing(found):
+        async with concurrency.timeout(STOP_MARGIN_S), contextlib.aclosing(found):
             async for remaining in found:
                 if not remaining:
                     break
@@ -340,7 +341,7 @@ class _Remover:
         with contextlib.suppress(TimeoutError):
             started_at = asyncio.get_running_loop().time()
             async with (
-                asyncio.timeout(grace_s + STOP_MARGIN_S) as limit,
+                concurrency.timeout(grace_s + STOP_MARGIN_S) as limit,
                 contextlib.aclosing(listings),
             ):
                 async for pods in listings:

@@ -17,6 +17,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.cli.cluster import processes
 from holdfast.cli.cluster.processes import RunningProcess
 from holdfast.cli.cluster.settings import LocalClusterSettings
+from holdfast.system.process import concurrency
 
 END_TIMEOUT_S = 10.0
 """How long to wait for an orphaned process to exit."""
@@ -49,7 +50,7 @@ async def _stop(process: RunningProcess) -> None:
     try:
         if process.name == "containerd":  # The kernel has already signalled the others.
             os.kill(process.pid, signal.SIGTERM)
-        async with asyncio.timeout(END_TIMEOUT_S):
+        async with concurrency.timeout(END_TIMEOUT_S):
             await stopped.wait()
     except TimeoutError:
         description = f"{process.name} (process {process.pid}, files in {process.path})"

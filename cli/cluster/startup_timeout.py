@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from pathlib import Path
 
 from holdfast.cli.cluster.console import print_line
+from holdfast.system.process import concurrency
 
 IDLE_MAX_S = 60.0
 """A step fails after this much idle time without progress."""
@@ -52,7 +53,7 @@ class StartupTimer:
 async def while_progressing(
     pids: Callable[[], Iterable[int]], awaited: Callable[[], str], idle_max_s: float = IDLE_MAX_S
 ) -> AsyncIterator[StartupTimer]:
-    """Act like `asyncio.timeout`, but raise TimeoutError only when the yielded timer has expired.
+    """Act like a timeout, but raise TimeoutError only when the yielded timer has expired.
 
     `pids` returns the cluster's processes. `awaited` returns what the step is waiting for, which is
     printed every 30 s.
@@ -68,7 +69,7 @@ async def while_progressing(
                 print_line(f"still waiting for {awaited()}")
         timeout.reschedule(0)
 
-    async with asyncio.timeout(None) as timeout:
+    async with concurrency.timeout(None) as timeout:
         counting = asyncio.create_task(count(timeout))
         try:
             yield timer

@@ -29,7 +29,7 @@ from holdfast.cli.program_table import CONTROL, RUNTIME
 from holdfast.cli.programs import program_argv, program_environment
 from holdfast.system.files import inotify
 from holdfast.system.network import proxy_variables
-from holdfast.system.process import ready
+from holdfast.system.process import concurrency, ready
 from holdfast.system.process.concurrency import shield
 
 LOG_BYTES_MAX = 10 << 20
@@ -114,7 +114,7 @@ class ProcessSupervisor:
         while True:
             log_rotation.rotate(self._settings.logs, LOG_BYTES_MAX)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(log_rotation.INTERVAL_S):
+                async with concurrency.timeout(log_rotation.INTERVAL_S):
                     raise await shield(self._given_up)
 
     async def stop(self, *programs: str) -> None:

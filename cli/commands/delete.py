@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -20,6 +19,7 @@ from holdfast.cli.output import deleted_volumes, printer, write_results
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -233,7 +233,7 @@ async def _await_gone(
         progress.text(f"waiting until {len(remaining)} objects are gone")
 
     try:
-        async with asyncio.timeout(timeout_s or None):
+        async with concurrency.timeout(timeout_s or None):
             await deletions.wait_until_deleted(client, terminating, on_deleted)
     except TimeoutError:
         names = ", ".join(f"{object_key.resource}/{object_key.name}" for object_key in remaining)

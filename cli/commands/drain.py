@@ -5,7 +5,6 @@ Pods that fit nowhere else cause only a warning, so that a script can drain the 
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -21,6 +20,7 @@ from holdfast.cli.input import node_args
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.process import concurrency
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -119,7 +119,7 @@ class NodeDrainer:
             await cordon.set_unschedulable(client, node, True)
             gates = drain.gated(client, name, self.options, lambda t: click.echo(f"waiting: {t}"))
             try:
-                async with asyncio.timeout(timeout_s or None), gates:
+                async with concurrency.timeout(timeout_s or None), gates:
                     pods = await drain.pods_to_evict(client, name, self.options)
                     await self.evict(client, name, pods)
             except TimeoutError:

@@ -21,6 +21,7 @@ from holdfast.cli import session
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import last_applied
 from holdfast.cli.session import ClusterTarget
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -101,7 +102,7 @@ async def _rebalance(client: Client, per_minute: int, failures: ErrorCollector) 
         }
         moved_count += len(pending)
         try:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with concurrency.timeout(TIMEOUT_S):
                 await _move_batch(client, pending)
         except TimeoutError:
             for namespace, name in pending:

@@ -9,7 +9,6 @@ that it has not recreated.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -30,6 +29,7 @@ from holdfast.cli.output import printer, write_results
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -228,7 +228,7 @@ class ForcedReplacement:
 
         show_progress()
         try:
-            async with asyncio.timeout(self.timeout_s or None):
+            async with concurrency.timeout(self.timeout_s or None):
                 await deletions.wait_until_deleted(self.client, terminating, on_deleted)
         except TimeoutError:
             names = ", ".join(_full_name(self.pending[object_key]) for object_key in waiting)

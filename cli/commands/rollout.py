@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -34,6 +33,7 @@ from holdfast.cli.input.selection import ObjectSelection, SelectedObject
 from holdfast.cli.output import diagnosis, reports, write_results
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -124,7 +124,7 @@ def status(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
             raise ApiError(Reason.NOT_FOUND, f"no {object_selection.named[0].kind.plural} found")
         item = workloads[0]
         try:
-            async with asyncio.timeout(timeout or None):
+            async with concurrency.timeout(timeout or None):
                 for item in workloads:
                     await print_rollout(client, item, stay=opts["watch"])
         except TimeoutError:

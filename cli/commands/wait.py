@@ -18,6 +18,7 @@ from holdfast.cli.output import diagnosis, printer
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import parse_timeout
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -95,7 +96,7 @@ async def _await_all(
 
     async with StatusLine(_waiting_for(pending, conditions)) as progress:
         try:
-            async with asyncio.timeout(timeout_s):
+            async with concurrency.timeout(timeout_s):
                 await asyncio.gather(*map(watch_group, object_watch.group_by_watch(items)))
         except TimeoutError:
             names = ", ".join(

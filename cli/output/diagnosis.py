@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import application_helpers
 from holdfast.cli import session
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -82,7 +83,7 @@ async def explain(client: Client, kind: Kind, namespace: str, name: str) -> list
     Errors also give [], because the calling command has an error of its own to report.
     """
     try:
-        async with asyncio.timeout(EXPLAIN_TIMEOUT_S):
+        async with concurrency.timeout(EXPLAIN_TIMEOUT_S):
             reply = await request_diagnosis(client, kind, namespace, name)
     except (ApiError, TimeoutError):
         return []
@@ -162,7 +163,7 @@ async def _last_lines(
 ) -> list[str]:
     """Return the lines that show the end of a log, or that say why it could not be read."""
     try:
-        async with asyncio.timeout(LOG_TIMEOUT_S):
+        async with concurrency.timeout(LOG_TIMEOUT_S):
             data = await log
     except TimeoutError:
         return [f"its log did not arrive within {LOG_TIMEOUT_S:g} s; try `{command}`"]

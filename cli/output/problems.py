@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -14,6 +13,7 @@ from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.api.rpc.v1 import overview_pb2_grpc
 from holdfast.api.transport.status import RpcError
 from holdfast.cli.output.diagnosis import sanitize_line
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -40,7 +40,7 @@ async def request_problems(client: Client, namespace: str) -> wire.ProblemsReply
 async def _reach_leader(client: Client) -> bool:
     await client.find_leader()
     with contextlib.suppress(TimeoutError, RpcError):
-        async with asyncio.timeout(CONNECT_S):
+        async with concurrency.timeout(CONNECT_S):
             await client.channel.connect()
             return True
     return False

@@ -26,6 +26,7 @@ from holdfast.control.access.attributes import AuthorizerCache
 from holdfast.control.access.authorization import AttributeArguments, authorize
 from holdfast.control.store.commands import Key
 from holdfast.control.timeslice import Slices
+from holdfast.system.process import concurrency
 from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
@@ -101,7 +102,7 @@ class AccessMonitor:
         clock, poll_at = asyncio.get_running_loop().time, 0.0
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(poll_at if self._polled else None):
+                async with concurrency.timeout_at(poll_at if self._polled else None):
                     await self._wakeup.wait()
             self._wakeup.clear()
             due, self._due = self._due, set()

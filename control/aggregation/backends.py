@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from holdfast.api.apiregistration.v1.apiregistration_pb2 import APIServiceSpec
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.control.aggregation import frontproxy
@@ -13,6 +11,7 @@ from holdfast.control.webhooks import resolver
 from holdfast.control.webhooks.connections import BackendTls
 from holdfast.control.webhooks.pool import BackendResponse, ConnectionPool, PortDialer
 from holdfast.system.http.connection import HttpRequest
+from holdfast.system.process import concurrency
 
 _AGGREGATOR = Identity("system:kube-aggregator", (ADMINS,))
 _JSON = "application/json"
@@ -65,7 +64,7 @@ class ExtensionServerClient:
         Raises one of the exceptions in `webhooks.connections.FAILURES`.
         """
         headers = [("Accept", accept), ("User-Agent", "holdfast-aggregator")]
-        async with asyncio.timeout(timeout_s):
+        async with concurrency.timeout(timeout_s):
             reply = await self.send(spec, _AGGREGATOR, HttpRequest(method, target, headers))
             return await reply.read_all()
 

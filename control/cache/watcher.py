@@ -36,6 +36,7 @@ from holdfast.control.cache.selections import ANY_COMMIT, Topic, WatchFilter
 from holdfast.control.store import epochs
 from holdfast.control.store.commands import Change
 from holdfast.control.store.engine import ExpiredError, StoreError
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.control.cache.hub import WatchHub
@@ -288,7 +289,7 @@ class CacheWatcher:
         is_current = False
         if self._cursor > engine.revision:
             with contextlib.suppress(TimeoutError, StoreError):
-                async with asyncio.timeout(REVISION_WAIT_S):
+                async with concurrency.timeout(REVISION_WAIT_S):
                     await engine.barrier()
                 is_current = True
             if self._closed:  # The store may have been closed too.

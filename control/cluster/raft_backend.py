@@ -7,7 +7,6 @@ so that no peer reaches a store that is not open.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -29,6 +28,7 @@ from holdfast.control.store.disk import FileDisk
 from holdfast.control.store.engine import StoreError
 from holdfast.control.store.raft_engine import RaftEngine, RaftEngineOptions
 from holdfast.control.store.replicated.members import RaftMember, successor
+from holdfast.system.process import concurrency
 
 TRANSFER_S = 1.0
 """How long a graceful shutdown waits for the transfer of leadership."""
@@ -150,7 +150,7 @@ class RaftBackend:
         if chosen is None or not self.engine.view.leads:
             return
         try:
-            async with asyncio.timeout(TRANSFER_S):
+            async with concurrency.timeout(TRANSFER_S):
                 await self.engine.transfer(chosen.member.id)
         except TimeoutError:
             log.info("leadership transfer failed", why=f"not within {TRANSFER_S:g} s")

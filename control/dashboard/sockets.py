@@ -33,6 +33,7 @@ from holdfast.control.rest.leader_client import LeaderClient
 from holdfast.control.rest.messages import UpgradedSocket, UpgradeResponse
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.flowcontrol.controller import FlowController
+from holdfast.system.process import concurrency
 
 HELLO_S = 10.0
 """How long a new socket may take to send its token."""
@@ -109,7 +110,7 @@ class DashboardSockets:
             oldest = self._unauthenticated.pop(0)
             if not oldest.expired():
                 oldest.reschedule(0)
-        deadline = asyncio.timeout(HELLO_S)
+        deadline = concurrency.timeout(HELLO_S)
         try:
             async with deadline:
                 self._unauthenticated.append(deadline)
@@ -170,7 +171,7 @@ class _PageSocket:
         """Send a message, unless the token has expired or was revoked. Raises ApiError then."""
         await self._deps.authenticate(self._credentials)
         try:
-            async with asyncio.timeout(SEND_S), self._send_lock:
+            async with concurrency.timeout(SEND_S), self._send_lock:
                 await self._socket.send(orjson.dumps(message))
         except TimeoutError:
             raise ConnectionResetError from None

@@ -37,6 +37,7 @@ from holdfast.control.verbs.streams import PodStreams
 from holdfast.control.verbs.verbs import RequireLeader
 from holdfast.system.metrics import exposition, kubelet
 from holdfast.system.metrics.kubelet import CHUNK_BYTES_MAX
+from holdfast.system.process import concurrency
 
 NAME = "holdfast.api.rpc.v1.KubeletRelay"
 FIRST_REQUEST_S = 15.0
@@ -118,7 +119,7 @@ class KubeletRelayService:
 
     async def _serve(self, node: str, context: ServerCall) -> None:
         http, certificates = h11.Connection(h11.SERVER), self._access.certificates
-        async with asyncio.timeout(FIRST_REQUEST_S):
+        async with concurrency.timeout(FIRST_REQUEST_S):
             if not isinstance(first := await context.read(), RelayedBytes):
                 return
             async with self._pacing:
@@ -135,13 +136,13 @@ class KubeletRelayService:
             response = await self._respond(request, client)
             # Only a client that has shown its permission may keep the connection.
             keep_alive = response.status == HTTPStatus.OK
-            async with asyncio.timeout(SEND_S):
+            async with concurrency.timeout(SEND_S):
                 await connection.write(_encode(http, request, response, keep_alive=keep_alive))
                 if http.our_state is not h11.DONE:
                     await connection.close()
                     return
             http.start_next_cycle()
-            async with asyncio.timeout(IDLE_S):
+            async with concurrency.timeout(IDLE_S):
                 request = await _read_request(connection, http)
 
     async def _respond(self, request: h11.Request, client: _KubeletClient) -> _KubeletResponse:

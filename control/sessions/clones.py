@@ -8,13 +8,13 @@ reboot.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects.node_network import CLONES
 from holdfast.control.sessions.liveness import NodeLiveness
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -49,7 +49,7 @@ async def answers(session: NodeSession) -> bool:
     """Return whether an agent still reads a session. An agent has only one at a time."""
     if session.greeting.probes_peers:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(ANSWER_S):
+            async with concurrency.timeout(ANSWER_S):
                 await session.probe((), ANSWER_S)
                 return True
     return False

@@ -6,13 +6,13 @@ ticket, and answered on a stream that the node opens to the leader with that tic
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any, Protocol
 
 from holdfast.api.csi.v1 import csi_pb2 as csi
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.sessions.streams import StreamBroker
+from holdfast.system.process import concurrency
 
 CALL_S = 120.0
 """The timeout of a call, longer than drivers usually need. A retry sends the same request."""
@@ -52,7 +52,7 @@ class SessionCsiCaller:
         """Call `method` (such as "CreateVolume") and return its response. Raises CsiDriverError."""
         call = wire.DriverRequest(driver=driver, method=method, message=request.SerializeToString())
         try:
-            async with asyncio.timeout(CALL_S):
+            async with concurrency.timeout(CALL_S):
                 reply = await self._call_driver(node, call)
         except TimeoutError:
             message = f'the driver "{driver}" on node "{node}" did not answer in {CALL_S:g} s'

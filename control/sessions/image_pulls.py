@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Protocol
 
 from google.protobuf.message import DecodeError
@@ -10,6 +9,7 @@ from google.protobuf.message import DecodeError
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.control.sessions.streams import StreamBroker
@@ -43,7 +43,7 @@ class SessionNodeImages:
         """See `NodeImages.pull`."""
         self._pulls.append(pull := (node, request.namespace, request.image))
         try:
-            async with asyncio.timeout(PULL_S):
+            async with concurrency.timeout(PULL_S):
                 return PulledImage.FromString(await self._call(node, request))
         except TimeoutError:
             raise ApiError(Reason.TIMEOUT, f"the pull took more than {PULL_S:g} s") from None

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.objects import readiness
 from holdfast.api.objects.node_network import NAT_ADDRESS
 from holdfast.api.rpc.v1.sessions_pb2 import PeerProbe
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache
@@ -158,7 +159,7 @@ async def _request_probe(
     prober: NodeSession, targets: list[PeerProbe.Target], timeout_s: float
 ) -> bool | None:
     try:
-        async with asyncio.timeout(timeout_s + ANSWER_S):
+        async with concurrency.timeout(timeout_s + ANSWER_S):
             return await prober.probe(targets, timeout_s)
     except TimeoutError:
         return None

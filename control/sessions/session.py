@@ -30,6 +30,7 @@ from holdfast.control.sessions.pod_metrics import (
     PodMetricsObserver,
     ignore_report,
 )
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import TaskSet
 
 HELLO_TIMEOUT_S = 10.0
@@ -371,7 +372,7 @@ def _log_failure(task: asyncio.Task[None]) -> None:
 async def read_first(stream: DuplexStream, timeout_message: str) -> object:
     """Read the message that opens a stream. Raises ApiError Timeout if it is late."""
     try:
-        async with asyncio.timeout(HELLO_TIMEOUT_S):
+        async with concurrency.timeout(HELLO_TIMEOUT_S):
             return await stream.read()
     except TimeoutError:
         raise ApiError(Reason.TIMEOUT, timeout_message) from None

@@ -19,6 +19,7 @@ from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.sessions.session import DuplexStream, read_first
 from holdfast.control.sessions.sessions import NodeSessions
 from holdfast.control.sessions.tickets import LIFETIME_S, TICKET_BYTES, StreamTickets
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import wait_for_event
 
 FRAME_BYTES_MAX = 64 << 10
@@ -135,7 +136,7 @@ class StreamBroker:
         waiter: asyncio.Future[DialBackStream] = loop.create_future()
         self._tickets.issue(ticket.id, node, waiter, loop.time())
         try:
-            async with asyncio.timeout(LIFETIME_S):
+            async with concurrency.timeout(LIFETIME_S):
                 await session.send(wire.ControlMessage(ticket=ticket))
                 return await waiter
         except BaseException as error:

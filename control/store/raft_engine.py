@@ -62,6 +62,7 @@ from holdfast.control.store.replicated.loader import InitialState, OpenStore, op
 from holdfast.control.store.replicated.members import MemberStatus, RaftMember
 from holdfast.control.store.replicated.writer import LogRetention
 from holdfast.control.store.state import reject_all
+from holdfast.system.process import concurrency
 
 MEMBER_BITS = 62
 """The size in bits of a randomly chosen Raft member ID."""
@@ -204,7 +205,7 @@ class RaftEngine:
     async def _drain_and_hand_over(self, components: EngineComponents) -> None:
         """Wait for proposals in flight, then transfer leadership."""
         try:
-            async with asyncio.timeout(STOP_S):
+            async with concurrency.timeout(STOP_S):
                 await components.proposals.finish()
         except TimeoutError:
             log.warning("stopping the store with commits in flight")
@@ -389,7 +390,7 @@ class RaftEngine:
             return components.store.state.position.revision
         driver = components.driver
         try:
-            async with asyncio.timeout(BARRIER_S):
+            async with concurrency.timeout(BARRIER_S):
                 await driver.wait_applied(await driver.read_index())
         except TimeoutError:
             raise StoreError("no leader confirmed the read: try again, or read stale") from None

@@ -13,6 +13,7 @@ from holdfast.api.identity import Identity
 from holdfast.api.rpc.v1 import sessions_pb2 as wire
 from holdfast.control.sessions.streams import DialBackStream
 from holdfast.control.verbs.streams import PodStreams
+from holdfast.system.process import concurrency
 
 TIMEOUT_S = 20.0
 GZIPPED_BYTES_MAX = 4 << 20
@@ -23,7 +24,7 @@ async def fetch(streams: PodStreams, request: wire.NodeMetricsRequest, identity:
     """Authorize a request, and return the node's compressed text. Raises ApiError."""
     node_stream = await streams.open_node_metrics(request, identity)
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with concurrency.timeout(TIMEOUT_S):
             return await _read(node_stream)
     except TimeoutError:
         message = f'node "{request.node}" did not send its metrics within {TIMEOUT_S:g} s'

@@ -14,6 +14,7 @@ from holdfast.control.webhooks.pool import ConnectionPool, PortDialer
 from holdfast.control.webhooks.resolver import BackendEndpoint, RandomChoice, WebhookAddress
 from holdfast.system.http.connection import HttpRequest
 from holdfast.system.network import ip_families
+from holdfast.system.process import concurrency
 
 CALLS_MAX = 100
 """Concurrent calls to one endpoint. Further calls wait, which counts towards their timeout."""
@@ -46,7 +47,7 @@ class WebhookClient:
         address = resolver.parse_address(client)
         url = f"{address.url}?timeout={timeout_s:g}s"
         try:
-            async with asyncio.timeout(timeout_s):
+            async with concurrency.timeout(timeout_s):
                 status, response = await self._call(client, address, body, timeout_s)
         except connections.FAILURES as error:
             raise WebhookCallError(f'Post "{url}": {connections.describe_error(error)}') from None
@@ -58,7 +59,7 @@ class WebhookClient:
         """Connect as for a call, but send no request. Return why that failed, or ""."""
         address = resolver.parse_address(client)
         try:
-            async with asyncio.timeout(timeout_s):
+            async with concurrency.timeout(timeout_s):
                 backend = resolver.resolve(client, address, self._cache, self._rng)
                 await self._pool.probe(backend, BackendTls(client.caBundle))
         except connections.FAILURES as error:

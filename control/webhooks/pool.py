@@ -23,6 +23,7 @@ from holdfast.control.webhooks.connections import (
 )
 from holdfast.control.webhooks.resolver import BackendEndpoint
 from holdfast.system.http.connection import HttpRequest, ResponseHead
+from holdfast.system.process import concurrency
 
 DIRECT_S = 1.0
 """The time limit for connecting directly to a pod whose node agent is not connected."""
@@ -170,7 +171,7 @@ class ConnectionPool:
                 raise
             # The node agent is disconnected, but its pods still run and may be routable.
             try:
-                async with asyncio.timeout(DIRECT_S):
+                async with concurrency.timeout(DIRECT_S):
                     return await connections.connect(endpoint, tls)
             except (OSError, TimeoutError):
                 raise error from None

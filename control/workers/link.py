@@ -22,6 +22,7 @@ from typing import Any, TypeVar, cast
 from holdfast.api.errors import ApiError
 from holdfast.control.store.engine import StoreError, UnknownOutcomeError
 from holdfast.control.verbs.errors import to_api_error
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import shield
 from holdfast.system.process.file_descriptors import wait_writable
 
@@ -140,7 +141,7 @@ class WorkerLink(asyncio.Protocol):
     async def wait_closed(self, timeout_s: float | None = None) -> None:
         """Wait until the link has closed, or for `timeout_s`."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
+            async with concurrency.timeout(timeout_s):
                 await shield(self.closed)
 
     def abort(self) -> None:

@@ -25,6 +25,7 @@ from holdfast.control.rest.http.parser import IncomingRequest
 from holdfast.control.rest.http.upgrades import READ_BYTES, RawSocket
 from holdfast.control.rest.watch import WATCH_S_MAX
 from holdfast.control.workers.link import SocketChannel
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait
 
 STALL_S = WATCH_S_MAX
@@ -64,7 +65,7 @@ async def _copy_response(
             if incoming.keep_alive and response.ends_with(data):
                 incoming.keep_alive = response.keep_alive and incoming.is_complete
                 return
-            async with asyncio.timeout(STALL_S):
+            async with concurrency.timeout(STALL_S):
                 await connection.drain()
         incoming.keep_alive = False
     except TimeoutError:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from holdfast.gateway.haproxy.config import BUFFER_BYTES
 from holdfast.system.files import atomic_files
 from holdfast.system.files.atomic_files import Durability
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -41,7 +42,7 @@ def socket_address(path: Path) -> Iterator[str]:
 async def send_command(path: Path, line: str) -> str:
     """Send one line to an admin or master socket, and return the response."""
     try:
-        async with asyncio.timeout(_TIMEOUT_S):
+        async with concurrency.timeout(_TIMEOUT_S):
             with socket_address(path) as address:
                 reader, writer = await asyncio.open_unix_connection(address)
             with contextlib.closing(writer):

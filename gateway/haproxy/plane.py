@@ -34,6 +34,7 @@ from holdfast.gateway.haproxy.worker import (
     parse_in_flight,
     parse_waiting,
 )
+from holdfast.system.process import concurrency
 from holdfast.system.process.backoff import next_backoff_s
 from holdfast.system.process.concurrency import in_background
 from holdfast.system.text import phrases
@@ -349,7 +350,7 @@ class HaproxyDataPlane:
     async def _read_loops(self) -> None:
         if self._loader.layout is None:
             return
-        async with asyncio.timeout(_POLL_TIMEOUT_S):
+        async with concurrency.timeout(_POLL_TIMEOUT_S):
             loops = await ProxyWorker(self._loader.admin).redirect_loops()
         if loops != self.redirect_loops:
             self.redirect_loops = loops

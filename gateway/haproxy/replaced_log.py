@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from holdfast.gateway.dataplane import LOG_SOCKET
 from holdfast.gateway.haproxy.directory import socket_address
 from holdfast.gateway.haproxy.stages.route import LATE_MARK
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -48,7 +49,7 @@ class ReplacedWorkerLogs:
 async def _follow(admin: Path, started: asyncio.Event) -> None:
     with contextlib.suppress(OSError, EOFError), contextlib.ExitStack() as stack:
         stack.callback(started.set)
-        async with asyncio.timeout(_TIMEOUT_S):
+        async with concurrency.timeout(_TIMEOUT_S):
             events, subscription = await _connect(admin, stack)
             subscription.write(b"set timeout cli 7200;show events requests -nw\n")
             responses, commands = await _connect(admin, stack)

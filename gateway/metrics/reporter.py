@@ -23,6 +23,7 @@ from holdfast.gateway.metrics.log_files import AccessLogFiles
 from holdfast.gateway.metrics.log_store import AccessLogStore
 from holdfast.gateway.metrics.receiver import LineReceiver, receive_lines
 from holdfast.gateway.metrics.spans import RequestSpans
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait, in_background
 from holdfast.system.process.side_work import log_failure
 
@@ -83,7 +84,7 @@ class TrafficReporter:
         started_at, was_busy = clock(), False
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(started_at + INTERVAL_S):
+                async with concurrency.timeout_at(started_at + INTERVAL_S):
                     await self._report_due.wait()
                     await asyncio.sleep(started_at + INTERVAL_MIN_S - clock())
             self._report_due.clear()
@@ -186,7 +187,7 @@ async def _is_reachable(address: str, port: int) -> bool:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
-            async with asyncio.timeout(PROBE_TIMEOUT_S):
+            async with concurrency.timeout(PROBE_TIMEOUT_S):
                 await asyncio.get_running_loop().sock_connect(probe, (address, port))
     except OSError as error:
         return isinstance(error, ConnectionError)

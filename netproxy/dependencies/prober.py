@@ -38,6 +38,7 @@ from holdfast.netproxy.routes.paths import ECHO_PORT, PeerPath, PodPath
 from holdfast.netproxy.routes.probes import bound_socket
 from holdfast.netproxy.routes.router import PodRouter
 from holdfast.system.metrics import unix_socket
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import in_background
 
 INTERVAL_S = 10.0
@@ -115,7 +116,7 @@ class DependencyProber:
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError, ValueError, TypeError):
-            async with asyncio.timeout(REQUEST_S):
+            async with concurrency.timeout(REQUEST_S):
                 data = b""
                 while part := await reader.read(network_probes.REQUEST_BYTES_MAX - len(data)):
                     data += part
@@ -292,7 +293,7 @@ def _check_address(address: str) -> DependencyResult:
 async def _attempt(probe: Awaitable[object]) -> DependencyResult:
     """Run a probe with a timeout. One that returns anything but a result was answered."""
     try:
-        async with asyncio.timeout(SUSPECT_INTERVAL_S / 2):
+        async with concurrency.timeout(SUSPECT_INTERVAL_S / 2):
             result = await probe
     except OSError:
         return DependencyResult.LOST

@@ -29,6 +29,7 @@ from holdfast.netproxy.dns.outages import UpstreamOutage
 from holdfast.netproxy.dns.upstream import UpstreamResolver, is_answer
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.metrics import DnsCounters
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import TaskSet, cancel_and_wait, shield
 
 ON_ANSWER_TIMEOUT_S = 2.0
@@ -171,7 +172,7 @@ class DnsForwarder:
         if self._on_answer is None:
             return
         try:
-            async with asyncio.timeout(ON_ANSWER_TIMEOUT_S):
+            async with concurrency.timeout(ON_ANSWER_TIMEOUT_S):
                 await self._on_answer(name, addresses, ttl_s)
         except Exception as error:
             log.warning("the addresses of a name were not recorded", name=name, why=repr(error))

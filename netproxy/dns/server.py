@@ -25,6 +25,7 @@ from holdfast.netproxy.dns.forwarder import AnswerHandler, DnsForwarder
 from holdfast.netproxy.dns.sockets import BACKLOG, DnsSocketStore
 from holdfast.netproxy.dns.upstream import UpstreamResolver
 from holdfast.netproxy.dns.zone import DnsZone
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 CACHE_MAX = 4096
@@ -134,7 +135,7 @@ class DnsServer:
         if grace_s:
             await asyncio.sleep(_ACCEPT_S)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(grace_s):
+                async with concurrency.timeout(grace_s):
                     await asyncio.gather(*self._tasks, *self._connections, return_exceptions=True)
         await cancel_and_wait(*self._tasks, *self._connections)
         while self._spares:
@@ -222,7 +223,7 @@ class DnsServer:
         """Serve one connection's queries in order, until it is idle or closed."""
         source, *_ = writer.get_extra_info("peername") or ("",)
         while True:
-            async with asyncio.timeout(IDLE_S):
+            async with concurrency.timeout(IDLE_S):
                 data = await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
             self.counters.tcp_queries += 1
             step = self._handle(data, source, tcp=True)
@@ -233,5 +234,5 @@ class DnsServer:
             else:
                 wire = await self._ask_upstream(data, step, tcp=True)
             writer.write(len(wire).to_bytes(2) + wire)
-            async with asyncio.timeout(IDLE_S):
+            async with concurrency.timeout(IDLE_S):
                 await writer.drain()

@@ -20,6 +20,7 @@ from dns.rcode import Rcode
 
 from holdfast.api.objects.dns_service import PORT, NameServer
 from holdfast.netproxy.dns.answers import HEADER_BYTES, question_end
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 TRY_TIMEOUT_S = 1.5
@@ -171,7 +172,7 @@ class UpstreamResolver:
                 tries.spawn(attempt(latest := unasked.pop(0)))
                 awaited += 1
             try:
-                async with asyncio.timeout_at(min(loop.time() + TRY_TIMEOUT_S, deadline)):
+                async with concurrency.timeout_at(min(loop.time() + TRY_TIMEOUT_S, deadline)):
                     server, response = await results.get()
             except TimeoutError as error:
                 self._failed(latest, error)

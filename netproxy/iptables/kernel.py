@@ -6,12 +6,12 @@ the same tables.
 
 from __future__ import annotations
 
-import asyncio
 import shutil
 
 from holdfast.netproxy import subprocesses
 from holdfast.netproxy.filters import FilterError
 from holdfast.system.network import ip_families
+from holdfast.system.process import concurrency
 
 LOCK_WAIT_S = 5
 RUN_TIMEOUT_S = 30.0
@@ -43,7 +43,7 @@ class KernelTool:
 
     async def _run(self, command: list[str], stdin: str) -> str:
         try:
-            async with asyncio.timeout(RUN_TIMEOUT_S):
+            async with concurrency.timeout(RUN_TIMEOUT_S):
                 result = await subprocesses.run(command, stdin)
         except FileNotFoundError:
             raise FilterError(f"{command[0]} is not installed (package iptables)") from None

@@ -19,6 +19,7 @@ from typing import NamedTuple
 from holdfast.netproxy.routes.desired import is_ipv6
 from holdfast.netproxy.routes.paths import ECHO_PORT
 from holdfast.netproxy.routes.probes import bound_socket
+from holdfast.system.process import concurrency
 
 MTU_MIN = 576
 TIMEOUT_S = 1.0
@@ -89,7 +90,7 @@ class EchoSocket:
         sent_at = time.perf_counter()
         try:
             self._send(_REQUEST + key[1] + body, address)
-            async with asyncio.timeout(timeout_s):
+            async with concurrency.timeout(timeout_s):
                 return EchoReply(await reply, time.perf_counter() - sent_at)
         except TimeoutError:
             return None

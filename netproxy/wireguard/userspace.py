@@ -14,6 +14,7 @@ from contextlib import closing
 from pathlib import Path
 
 from holdfast.netproxy.wireguard.links import DevicePeer
+from holdfast.system.process import concurrency
 
 TIMEOUT_S = 10.0
 RESPONSE_BYTES_MAX = 16 << 20
@@ -68,7 +69,7 @@ async def _request(socket: Path, lines: list[str]) -> str:
     if any("\n" in line for line in lines):  # Endpoints come from other nodes.
         raise OSError("a peer's address contains a line break")
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with concurrency.timeout(TIMEOUT_S):
             reader, writer = await asyncio.open_unix_connection(socket, limit=RESPONSE_BYTES_MAX)
             with closing(writer):
                 writer.write("\n".join([*lines, "\n"]).encode())

@@ -19,6 +19,7 @@ from holdfast.node.agent.policy_gate import SendCheck
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.runtime.interface import Sandbox
+from holdfast.system.process import concurrency
 
 ORDERED_S = 120.0
 """How long pods may wait, counted from when the node first has one to start."""
@@ -47,7 +48,7 @@ class DependencyGate:
         self._ends_at = min(self._ends_at, clock() + ORDERED_S)
         check = PolicyCheck(namespace=meta.namespace, pod=meta.name, dependencies=True)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout_at(self._ends_at):
+            async with concurrency.timeout_at(self._ends_at):
                 while machine.lifecycle is PodLifecycle.LIVE and (names := await self._ask(check)):
                     report(f"Waiting for {names} after the node's start")
                     await asyncio.sleep(RETRY_S)
@@ -55,7 +56,7 @@ class DependencyGate:
 
     async def _ask(self, check: PolicyCheck) -> str:
         """Return the dependencies that are not back yet, or "". Raises TimeoutError."""
-        async with asyncio.timeout(SILENCE_S):
+        async with concurrency.timeout(SILENCE_S):
             while True:
                 if (result := await self._send(check)) is not None:
                     return result.pending

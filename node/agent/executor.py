@@ -50,6 +50,7 @@ from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes.files import VolumeError
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeEvent, Sandbox
 from holdfast.system.http.client import Connector
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 from holdfast.system.process.side_work import log_failure
 
@@ -162,7 +163,7 @@ class InstructionExecutor:
         its pod.
         """
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LAST_STARTS_S):
+            async with concurrency.timeout(LAST_STARTS_S):
                 # Polling is acceptable, because this runs only once, when the agent exits.
                 while self._starting_once:  # noqa: ASYNC110
                     await asyncio.sleep(0.02)

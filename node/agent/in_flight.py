@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 
 from holdfast.node.machine.pod import PodMachine
 from holdfast.runtime.interface import ContainerRuntimeError, InboundTraffic, Runtime
+from holdfast.system.process import concurrency
 
 IN_FLIGHT_REQUESTS_S = 0.5
 """The longest that a pod gets for its requests once no proxy sends it new connections."""
@@ -27,7 +28,7 @@ async def drain(
         return
     previous = InboundTraffic()
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(IN_FLIGHT_REQUESTS_S):
+        async with concurrency.timeout(IN_FLIGHT_REQUESTS_S):
             while (latest := await _traffic(runtime, machine)).may_be_serving or latest != previous:
                 previous = latest
                 await asyncio.sleep(QUIET_S)

@@ -22,6 +22,7 @@ from collections.abc import Awaitable, Callable
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.rpc.v1.sessions_pb2 import PolicyCheck, PolicyCheckResult, PolicyStatus
 from holdfast.node.machine.pod import PodMachine
+from holdfast.system.process import concurrency
 
 CONFIRM_S = 10.0
 """How long a new pod waits for a leader to report whether policies exist."""
@@ -74,7 +75,7 @@ class PolicyGate:
         """
         with contextlib.suppress(TimeoutError):
             if self._revision < revision:
-                async with asyncio.timeout(CONFIRM_S), self._confirming:
+                async with concurrency.timeout(CONFIRM_S), self._confirming:
                     while self._revision < revision:
                         await self.send(PolicyCheck(revision=revision))
                         if self._revision < revision:
@@ -100,7 +101,9 @@ class PolicyGate:
             revision=revision, namespace=meta.namespace, pod=meta.name, address=machine.ip
         )
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(STATIC_POD_S if mirrors.is_static(machine.pod) else None):
+            async with concurrency.timeout(
+                STATIC_POD_S if mirrors.is_static(machine.pod) else None
+            ):
                 while self._policies_exist and machine.waits_for_policies(sandbox_id):
                     sent_at = self._now()
                     check.has_proxy = (

@@ -14,6 +14,7 @@ from holdfast.api.objects.pods import bandwidth
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.state import PodLifecycle, SandboxState
 from holdfast.node.nodestatus import NETWORK_UNAVAILABLE
+from holdfast.system.process import concurrency
 
 INTERVAL_S = 10.0
 """The interval between requests. After a miss it is half as long, and so is the timeout."""
@@ -60,7 +61,7 @@ class ProxyMonitor:
     async def _ask(self, timeout_s: float) -> bool:
         path = str(self._directory / network_probes.SOCKET)
         try:
-            async with asyncio.timeout(timeout_s):
+            async with concurrency.timeout(timeout_s):
                 reader, writer = await asyncio.open_unix_connection(path)
                 with contextlib.ExitStack() as cleanup:
                     cleanup.callback(writer.transport.abort)

@@ -28,6 +28,7 @@ from holdfast.node.csi.sockets import CsiRpcError
 from holdfast.node.object_cache import NodeObjectCache
 from holdfast.node.volumes import mountpoints, ownership
 from holdfast.node.volumes.files import VolumeError
+from holdfast.system.process import concurrency
 
 log = structlog.get_logger()
 
@@ -397,7 +398,7 @@ async def _wait_attached(client: Client, node: str, name: str) -> storage.Volume
     """Return the VolumeAttachment once it is attached. A timeout reports its last attach error."""
     last_error = ""
     try:
-        async with asyncio.timeout(ATTACH_WAIT_S):
+        async with concurrency.timeout(ATTACH_WAIT_S):
             async for batch in client.watch(csi.ATTACHMENTS, fields=f"spec.nodeName={node}"):
                 for event in batch:
                     if event.type in (EventType.DELETED, EventType.BOOKMARK):

@@ -21,6 +21,7 @@ from holdfast.api.rpc.v1 import node_metrics_pb2_grpc
 from holdfast.api.rpc.v1.node_metrics_pb2 import RelayedBytes
 from holdfast.api.transport.status import EOF, RpcError
 from holdfast.system.metrics.kubelet import CHUNK_BYTES_MAX, CONNECTIONS_MAX
+from holdfast.system.process import concurrency
 
 CONNECTIONS_PER_CLIENT_MAX = 12
 ACCEPT_GAP_S = 0.05
@@ -107,7 +108,7 @@ async def _relay(connection: socket.socket, address: str, client: Client) -> Non
     loop = asyncio.get_running_loop()
     try:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        async with asyncio.timeout(FIRST_BYTES_S):
+        async with concurrency.timeout(FIRST_BYTES_S):
             data = await loop.sock_recv(connection, CHUNK_BYTES_MAX)
     except OSError:
         return
@@ -119,7 +120,7 @@ async def _relay(connection: socket.socket, address: str, client: Client) -> Non
     upload = asyncio.create_task(_upload(connection, call, first))
     try:
         while True:
-            async with asyncio.timeout(IDLE_S):
+            async with concurrency.timeout(IDLE_S):
                 if (message := await call.read()) is EOF:
                     return
                 await loop.sock_sendall(connection, message.data)

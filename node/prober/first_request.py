@@ -16,6 +16,7 @@ from holdfast.node.prober import httpget
 from holdfast.system.http import client
 from holdfast.system.http.connection import HttpConnection
 from holdfast.system.network.ip_families import host_port
+from holdfast.system.process import concurrency
 
 CONNECTS_MAX, RECONNECT_S = 5, 0.2
 """How often one attempt tries to connect while that is refused, and the pause in between."""
@@ -58,7 +59,7 @@ async def _get_once_listening(url: str, headers: list[httpget.Header], timeout_s
 async def _get(url: str, headers: list[httpget.Header], timeout_s: float) -> int:
     """Return the status of the response."""
     response = client.get(url, headers, httpget.insecure_context(), race_addresses=False)
-    async with asyncio.timeout(timeout_s) as limit, response as (head, connection):
+    async with concurrency.timeout(timeout_s) as limit, response as (head, connection):
         limit.reschedule(None)
         if head.status_code != 101:  # Otherwise the server has switched to another protocol.
             await _discard_body(connection)
@@ -68,6 +69,6 @@ async def _get(url: str, headers: list[httpget.Header], timeout_s: float) -> int
 async def _discard_body(connection: HttpConnection) -> None:
     size_bytes = 0
     with contextlib.suppress(OSError, h11.ProtocolError):  # That includes TimeoutError.
-        async with asyncio.timeout(BODY_S):
+        async with concurrency.timeout(BODY_S):
             while size_bytes < BODY_BYTES_MAX and (chunk := await connection.read()):
                 size_bytes += len(chunk)

@@ -16,6 +16,7 @@ from holdfast.node.prober import probes
 from holdfast.node.prober.httpget import ProbeRequest
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime
 from holdfast.system.http.client import Connector
+from holdfast.system.process import concurrency
 
 USER_AGENT = "kube-lifecycle/1.0 (holdfast)"
 
@@ -34,7 +35,7 @@ async def run(
     `limit_s` is the timeout, where 0 means none. `from_pod` connects to a hook's `host`.
     """
     try:
-        async with asyncio.timeout(limit_s or None):
+        async with concurrency.timeout(limit_s or None):
             if handler.HasField("exec"):
                 return await _command(runtime, container_id, tuple(handler.exec.command), limit_s)
             if handler.HasField("httpGet"):

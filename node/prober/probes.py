@@ -21,6 +21,7 @@ from holdfast.node.specs import environment
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime, RuntimeErrorCode
 from holdfast.system.http.client import Connector
 from holdfast.system.network.ip_families import host_port
+from holdfast.system.process import concurrency
 
 OUTPUT_CHARACTERS_MAX = 1000
 _LOCAL_ERRNOS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
@@ -106,7 +107,7 @@ async def _probe_tcp(
     if not port:
         return _no_port(action.port)
     try:
-        async with asyncio.timeout(timeout_s):
+        async with concurrency.timeout(timeout_s):
             if connector is None:
                 _, writer = await asyncio.open_connection(host, port)
                 writer.close()
@@ -134,7 +135,7 @@ async def _probe_http(
     exchange = ProbeRequest(url, headers, connector=connector)
     outcome: bool | None = False
     try:
-        async with asyncio.timeout(timeout_s):
+        async with concurrency.timeout(timeout_s):
             await exchange.run()
     except TimeoutError:
         message = f"no answer within {timeout_s:g} s"

@@ -17,6 +17,7 @@ from holdfast.api.objects import scrape_annotations
 from holdfast.node.prober.httpget import ProbeRequest, describe_error
 from holdfast.node.stats import exposition
 from holdfast.node.stats.exposition import MetricQuery, MetricSum
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -120,7 +121,7 @@ async def fetch(url: str) -> str:
     """Return the text at a URL. Raises ValueError with the cause of a failure."""
     exchange = ProbeRequest(url, (), AGENT, BODY_BYTES_MAX)
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with concurrency.timeout(TIMEOUT_S):
             await exchange.run()
     except TimeoutError:
         raise ValueError(f"{url}: no answer within {TIMEOUT_S:g} s") from None

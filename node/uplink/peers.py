@@ -9,13 +9,14 @@ import asyncio
 from ipaddress import ip_address
 
 from holdfast.api.rpc.v1.sessions_pb2 import PeerProbe
+from holdfast.system.process import concurrency
 
 
 async def is_reachable(probe: PeerProbe) -> bool:
     """Return whether any of the probe's targets accepts a connection before its timeout."""
     attempts = [asyncio.create_task(_accepts(target)) for target in probe.targets]
     try:
-        async with asyncio.timeout(probe.timeout_ms / 1000):
+        async with concurrency.timeout(probe.timeout_ms / 1000):
             for attempt in asyncio.as_completed(attempts):
                 if await attempt:
                     return True

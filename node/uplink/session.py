@@ -38,6 +38,7 @@ from holdfast.api.rpc.v1 import sessions_pb2, sessions_pb2_grpc
 from holdfast.api.rpc.v1.usage_pb2 import Follow
 from holdfast.api.transport.status import EOF, RpcError
 from holdfast.node.uplink._seen_revision import SeenRevision
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import TaskSet, wait_for_event
 
 WELCOME_TIMEOUT_S = 10.0
@@ -255,7 +256,7 @@ class UplinkSession:
         message.writes.batch.options.ClearField("request_id")
         self._written = asyncio.get_running_loop().create_future()
         try:
-            async with asyncio.timeout(WRITTEN_TIMEOUT_S):
+            async with concurrency.timeout(WRITTEN_TIMEOUT_S):
                 # `doubted` turns on fast detection of an unresponsive control node.
                 with self._client.doubted():
                     await self._send(message)
@@ -305,7 +306,7 @@ class UplinkSession:
         number = message.policy_check.number = self._check_number = self._check_number + 1
         self._pending_checks[number] = asyncio.get_running_loop().create_future()
         try:
-            async with asyncio.timeout(POLICY_CHECK_S):
+            async with concurrency.timeout(POLICY_CHECK_S):
                 await self._send(message)
                 return await self._pending_checks[number]
         except (TimeoutError, ApiError):
@@ -338,7 +339,7 @@ class UplinkSession:
         ack: asyncio.Future[sessions_pb2.Echo] = asyncio.get_running_loop().create_future()
         self._pending_acks[sequence] = ack
         try:
-            async with asyncio.timeout(LEAVE_S):
+            async with concurrency.timeout(LEAVE_S):
                 await self._send_heartbeat(sequence, leaving, lease=lease)
                 return await ack
         except (TimeoutError, ApiError):
@@ -436,7 +437,7 @@ class UplinkSession:
             )
             self._sent_at = loop.time()
             await stream.write(sessions_pb2.NodeMessage(hello=hello))
-            async with asyncio.timeout(WELCOME_TIMEOUT_S):
+            async with concurrency.timeout(WELCOME_TIMEOUT_S):
                 with self._client.doubted():
                     message = await stream.read()
             while message is not EOF:
@@ -507,7 +508,7 @@ class UplinkSession:
         """Send a Farewell, and wait for the stream to close because cancelling would drop it."""
         farewell = sessions_pb2.NodeMessage(farewell=sessions_pb2.Farewell())
         with contextlib.suppress(TimeoutError, RpcError, asyncio.InvalidStateError):
-            async with asyncio.timeout(FAREWELL_S):
+            async with concurrency.timeout(FAREWELL_S):
                 async with self._send_lock:
                     await stream.write(farewell)
                     await stream.done_writing()

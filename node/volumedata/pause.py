@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects.storage import writable
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeLocation
@@ -58,7 +59,7 @@ async def paused(
         deadline = began + limit_s
         resuming = loop.call_at(deadline, _set_state, files, _THAWED)
         try:
-            async with asyncio.timeout_at(deadline):
+            async with concurrency.timeout_at(deadline):
                 _set_state(files, _FROZEN)
                 while not all(map(_is_frozen, files)):  # noqa: ASYNC110 (cgroup v1 has no event)
                     await asyncio.sleep(_POLL_S)

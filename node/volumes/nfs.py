@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.node.volumes import mountpoints
 from holdfast.node.volumes.files import VolumeError
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -59,7 +60,7 @@ async def mount(
         start_new_session=True,
     )
     try:
-        async with asyncio.timeout(timeout_s):
+        async with concurrency.timeout(timeout_s):
             output, _ = await process.communicate()
     except TimeoutError:
         reason = f"no answer within {timeout_s:g} s"

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
+from holdfast.system.process import concurrency
 
 IMPORT_TIMEOUT_S = 900.0
 """The same limit as for a pull, since an archive can be many gigabytes."""
@@ -56,7 +57,7 @@ async def import_stream(socket: Path, archive: AsyncIterator[bytes]) -> None:
         ) from None
     assert child.stdin is not None
     try:
-        async with asyncio.timeout(IMPORT_TIMEOUT_S) as timeout:
+        async with concurrency.timeout(IMPORT_TIMEOUT_S) as timeout:
             with contextlib.suppress(ConnectionError):  # ctr has ended, and its output says why.
                 async for piece in archive:
                     if child.stdin.is_closing():

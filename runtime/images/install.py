@@ -18,6 +18,7 @@ from holdfast.runtime.cri import CriRuntime
 from holdfast.runtime.images import builtin, ctr
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
 from holdfast.system.packages.installed_programs import SHIPPED_DIRECTORY
+from holdfast.system.process import concurrency
 
 BUSYBOX = Path("/bin/busybox")
 UNPACKED_BUSYBOX = Path(sys.prefix, SHIPPED_DIRECTORY, "busybox")
@@ -108,7 +109,7 @@ async def _try_import(runtime: CriRuntime, name: str, archive: bytes) -> bool:
 async def _try_pull(runtime: CriRuntime, name: str) -> bool:
     """Try to pull an image, and return whether that succeeded in time."""
     try:
-        async with asyncio.timeout(PULL_TIMEOUT_S):
+        async with concurrency.timeout(PULL_TIMEOUT_S):
             await runtime.pull_image(name)
     except (ContainerRuntimeError, TimeoutError):
         return False

@@ -13,7 +13,7 @@ from typing import Any
 
 from holdfast.runtime.images.ctr import IMPORT_TIMEOUT_S
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
-from holdfast.system.process import subprocesses
+from holdfast.system.process import concurrency, subprocesses
 
 INDEX_BYTES_MAX = 1 << 20
 _REFERENCE = "org.opencontainers.image.ref.name"
@@ -28,7 +28,7 @@ async def import_stream(store: str, scratch: Path, archive: AsyncIterator[bytes]
     try:
         with tempfile.TemporaryDirectory(dir=scratch, prefix="holdfast-import-") as directory:
             path = Path(directory) / "archive.tar"
-            async with asyncio.timeout(IMPORT_TIMEOUT_S) as timeout:
+            async with concurrency.timeout(IMPORT_TIMEOUT_S) as timeout:
                 with path.open("wb") as file:
                     async for piece in archive:
                         await asyncio.to_thread(file.write, piece)

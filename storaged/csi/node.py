@@ -19,6 +19,7 @@ from holdfast.storaged.csi import handles
 from holdfast.storaged.csi.fsck import FileSystemDamageError
 from holdfast.storaged.csi.staging import StagedVolume, StagingRecord, read_record
 from holdfast.storaged.processes import DetachedProcess
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment, VolumeKey
@@ -183,7 +184,7 @@ class ReplicatedMounter:
         """Fail the I/O of all volumes, whose connections can never work again."""
         for volume in list(self.volumes.values()):
             try:
-                async with asyncio.timeout(FLUSH_S):
+                async with concurrency.timeout(FLUSH_S):
                     await volume.abort()
             except (EngineError, OSError) as error:
                 log.warning("cannot disconnect", volume=volume.record.volume_id, why=str(error))
@@ -195,7 +196,7 @@ class ReplicatedMounter:
         async def remove(volume: StagedVolume) -> None:
             for force in (False, True):
                 try:
-                    async with asyncio.timeout(FLUSH_S):
+                    async with concurrency.timeout(FLUSH_S):
                         return await volume.remove(force=force)
                 except (EngineError, OSError) as error:
                     why = str(error) or "the storage pool does not answer"

@@ -5,7 +5,6 @@ Every node with a monitor observes. The leader chooses one of them to act.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 from typing import TYPE_CHECKING, Any
@@ -15,6 +14,7 @@ import structlog
 from holdfast.storaged.commands import EngineError
 from holdfast.storaged.pool import steps
 from holdfast.storaged.pool.state import SLOW_PING, CephState
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.storage_reports_pb2 import StorageAssignment
@@ -32,7 +32,7 @@ async def observe(admin: CephUser, assignment: StorageAssignment) -> CephState:
     state = CephState(status, monitors, osds, await admin.query("df", detail="detail"))
     if state.status["mgrmap"]["available"]:
         with contextlib.suppress(EngineError, TimeoutError):
-            async with asyncio.timeout(MANAGER_S):
+            async with concurrency.timeout(MANAGER_S):
                 await _ask_manager(admin, assignment, state)
     return state
 

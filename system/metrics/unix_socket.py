@@ -15,6 +15,7 @@ import structlog
 
 from holdfast.system.metrics.exposition import MetricsText
 from holdfast.system.metrics.process import add_process_metrics
+from holdfast.system.process import concurrency
 
 NAME = "metrics.sock"
 """The socket's name: in the node's credentials directory for netproxy, and in the gateway's own."""
@@ -82,7 +83,7 @@ def _remove(path: Path) -> None:
 async def read(path: Path) -> bytes | None:
     """Return a program's metrics, or None unless it sends all of them in time."""
     try:
-        async with asyncio.timeout(READ_TIMEOUT_S):
+        async with concurrency.timeout(READ_TIMEOUT_S):
             reader, writer = await asyncio.open_unix_connection(str(path), limit=TEXT_BYTES_MAX)
             with contextlib.closing(writer):
                 return (await reader.readuntil(_END)).removesuffix(_END)

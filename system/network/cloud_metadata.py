@@ -17,6 +17,7 @@ from pathlib import Path
 import h11
 
 from holdfast.system.http.connection import HttpConnection, HttpRequest
+from holdfast.system.process import concurrency
 
 DMI_VARIABLE = "HOLDFAST_DMI_DIR"
 """Names another directory to read instead of /sys/class/dmi/id."""
@@ -64,7 +65,7 @@ async def mapped_address(server: tuple[str, int] = SERVER) -> str:
     if ask is None:
         return ""
     try:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with concurrency.timeout(TIMEOUT_S):
             return await ask(partial(_fetch, server))
     except (OSError, ValueError, LookupError, TypeError, h11.ProtocolError) as error:
         raise OSError(f"the cloud's metadata service failed: {error!r:.200}") from None

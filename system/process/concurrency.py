@@ -1,8 +1,7 @@
 """Start, stop and wait for tasks.
 
 Where the error of a background task should end its owner, use `asyncio.TaskGroup` instead.
-On Python 3.11.2 and older, `asyncio.timeout` has a bug (see `_Timeout`), which our own programs
-correct for the whole process. The client runs in other programs too, so it uses `timeout` instead.
+On Python 3.11.2 and older, `asyncio.timeout` has a bug (see `_Timeout`), so use `timeout` instead.
 """
 
 from __future__ import annotations
@@ -14,8 +13,6 @@ import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from types import TracebackType
 from typing import Any, Self, TypeVar
-
-from holdfast._process import IS_OWN_PROGRAM
 
 Result = TypeVar("Result")
 
@@ -48,15 +45,6 @@ if sys.version_info < (3, 11, 3):
 
 else:
     _Timeout = asyncio.Timeout  # type: ignore[misc, assignment]
-
-
-def correct_asyncio_timeout() -> None:
-    """Correct `asyncio.timeout` in the whole process, including its libraries."""
-    asyncio.timeouts.Timeout = _Timeout  # type: ignore[misc]
-
-
-if IS_OWN_PROGRAM:
-    correct_asyncio_timeout()
 
 
 def timeout_at(when: float | None) -> asyncio.Timeout:

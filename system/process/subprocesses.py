@@ -16,6 +16,8 @@ from enum import StrEnum, auto
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, STDOUT, CompletedProcess, TimeoutExpired
 
+from holdfast.system.process import concurrency
+
 
 class OnInterruption(StrEnum):
     """What happens to a command when `run_async` is cancelled or times out."""
@@ -80,7 +82,7 @@ async def run_async(
     try:
         if on_start:
             on_start(child.pid)
-        async with asyncio.timeout(timeout_s):
+        async with concurrency.timeout(timeout_s):
             output, errors = await child.communicate()
     except TimeoutError:
         raise TimeoutExpired(argv, timeout_s or 0) from None

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import (
     TaskSet,
     cancel_and_wait,
@@ -65,7 +66,7 @@ async def test_a_timeout_expires_while_a_cancelled_task_cleans_up() -> None:
 async def test_a_timeout_does_not_swallow_a_cancellation_that_arrives_with_it() -> None:
     async def work() -> None:
         task = asyncio.current_task()
-        async with asyncio.timeout(0):
+        async with concurrency.timeout(0):
             asyncio.get_running_loop().call_soon(task.cancel)
             await asyncio.Event().wait()
 

@@ -24,7 +24,8 @@ COPIES = {
     "system/process/concurrency.py": (
         r"task\.cancel\(\)\s+await asyncio\.gather\(\*"
         r"|add_done_callback\(\S+\.discard\)"
-        r"|suppress\(TimeoutError\):\s+async with asyncio\.timeout\(.*\s+await \S+\.wait\(\)"
+        r"|suppress\(TimeoutError\):\s+async with \w+\.timeout\(.*\s+await \S+\.wait\(\)"
+        r"|asyncio\.timeout(_at)?\("
     ),
     "api/values/times.py": r'"h": 3_?600',
     "cli/confirmation.py": r'click\.confirm(ation_option)?\(|[^.\w]input\(["f]',

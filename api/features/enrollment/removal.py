@@ -5,7 +5,6 @@ The client must be an administrator. Every function can be repeated, and raises 
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 from holdfast.api import drain, identity
@@ -15,6 +14,7 @@ from holdfast.api.features.storagepool.client import find_pool
 from holdfast.api.features.volumes import snapshots
 from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.rpc.v1 import cluster_pb2
+from holdfast.system.process import concurrency
 from holdfast.system.text.phrases import join_first
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ async def drain_node(client: Client, name: str, request: LeaveRequest) -> None:
     obstacle, timeout_s = DrainObstacle(), min(request.timeout_s, DRAIN_S_MAX)
     gates = drain.gated(client, name, options, obstacle.eviction_blocked)
     try:
-        async with asyncio.timeout(timeout_s), gates:
+        async with concurrency.timeout(timeout_s), gates:
             pods = await drain.pods_to_evict(client, name, options)
             await drain.evict_pods(client, pods, options, obstacle)
     except TimeoutError:

@@ -39,6 +39,7 @@ from holdfast.applications.operations.client import TRANSIENT, ApplicationClient
 from holdfast.cli import session
 from holdfast.cli.features.backups import restore, team_backups
 from holdfast.cli.progress import StatusLine
+from holdfast.system.process import concurrency
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -354,7 +355,7 @@ class DataRestore:
     async def _wait_for_none(self, pending: Callable[[], Awaitable[list[str]]], verb: str) -> None:
         listed = "the application"
         try:
-            async with StatusLine("waiting") as progress, asyncio.timeout(self._timeout_s):
+            async with StatusLine("waiting") as progress, concurrency.timeout(self._timeout_s):
                 while True:
                     with tolerating(*TRANSIENT):
                         if not (names := await pending()):

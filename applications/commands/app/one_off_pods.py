@@ -22,6 +22,7 @@ from holdfast.applications.compiler.context import escape
 from holdfast.applications.model import names, objects
 from holdfast.applications.operations.client import follow_list
 from holdfast.cli import interrupts
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.applications.model.service_workloads import ServiceWorkload
@@ -123,7 +124,7 @@ async def _pod_of(application: ApplicationClient, job: Job) -> Pod:
     labels = f"batch.kubernetes.io/controller-uid={job.metadata.uid}"
     listings = follow_list(application.client, "pods", application.namespace, labels=labels)
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_JOB_POD_S), contextlib.aclosing(listings):
+        async with concurrency.timeout(_JOB_POD_S), contextlib.aclosing(listings):
             async for pods in listings:
                 if pods:
                     return cast("Pod", pods[0])

@@ -6,7 +6,6 @@ the origin afterwards.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace
@@ -34,6 +33,7 @@ from holdfast.applications.planner import promotion
 from holdfast.applications.planner.promotion import PromotionChoices, PromotionSides
 from holdfast.cli.features.images import copies
 from holdfast.cli.progress import StatusLine
+from holdfast.system.process import concurrency
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -284,7 +284,7 @@ async def _settled_history(
     try:
         async with (
             StatusLine(f"reading {place}") as status,
-            asyncio.timeout(timeout_s),
+            concurrency.timeout(timeout_s),
             aclosing(application.follow()) as updates,
         ):
             async for releases in updates:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -16,6 +15,7 @@ from holdfast.applications.model import objects, stops
 from holdfast.applications.operations import lifecycle, services
 from holdfast.applications.operations.lifecycle import LifecycleEvent, LifecycleOptions
 from holdfast.cli.progress import StatusLine
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
@@ -89,7 +89,7 @@ class ContainerProgress(LifecycleProgress):
         pending = [each for each in changed if each.name in self._starting]
         changes = services.follow_pods(self._application)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(self.timeout_s), contextlib.aclosing(changes):
+            async with concurrency.timeout(self.timeout_s), contextlib.aclosing(changes):
                 async for pods in changes:
                     for service in [each for each in pending if self._has_started(each, pods)]:
                         self._report_start(service)

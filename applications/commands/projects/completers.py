@@ -5,7 +5,6 @@ An error produces no suggestions instead of a message, because the command line 
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING
@@ -18,6 +17,7 @@ from holdfast.applications.compose import loader
 from holdfast.applications.model import records
 from holdfast.applications.operations import client, operations, services
 from holdfast.cli import completers, session
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -75,7 +75,7 @@ def _ask(
     from holdfast.applications.commands.projects import targets
 
     async def work(connected: Client) -> Iterable[str]:
-        async with asyncio.timeout(completers.TIMEOUT_S):
+        async with concurrency.timeout(completers.TIMEOUT_S):
             return await find(connected, target)
 
     with contextlib.suppress(ApiError, TimeoutError), context.scope(cleanup=False):

@@ -20,6 +20,7 @@ from holdfast.applications.compiler import placement
 from holdfast.applications.compiler.placement import ServiceGroup
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.model import names
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
@@ -106,7 +107,7 @@ class BindNodes:
             return self.local
         pod = await client.create("pods", _probe_pod(self.spec, group, bound), namespace)
         try:
-            async with asyncio.timeout(SCHEDULING_S_MAX):
+            async with concurrency.timeout(SCHEDULING_S_MAX):
                 while not pod.spec.nodeName:
                     await asyncio.sleep(POLL_S)
                     pod = await client.get("pods", pod.metadata.name, namespace)

@@ -31,6 +31,7 @@ from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.cli.apply import waiting
 from holdfast.cli.failures import ErrorCollector, print_error
 from holdfast.cli.output import reports
+from holdfast.system.process import concurrency
 from holdfast.system.text import escapes
 
 if TYPE_CHECKING:
@@ -133,7 +134,7 @@ async def _submitted(
         yield follower
     except asyncio.CancelledError:
         with contextlib.suppress(ApiError, TimeoutError):
-            async with asyncio.timeout(WITHDRAWAL_S):
+            async with concurrency.timeout(WITHDRAWAL_S):
                 if await application.withdraw(release.metadata.name):
                     click.echo("the release had not begun, so nothing was changed", err=True)
                 elif not records.is_finished(follower.release):

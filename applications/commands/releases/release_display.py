@@ -18,6 +18,7 @@ from holdfast.applications.commands.releases import release_text
 from holdfast.applications.operations.client import RETRY_S, TRANSIENT
 from holdfast.cli import streams
 from holdfast.cli.output import diagnosis
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait
 from holdfast.system.text import escapes
 
@@ -106,7 +107,7 @@ class CommandLog:
         """Print the rest of the log of a command that has ended."""
         await self.close()
         try:
-            async with asyncio.timeout(diagnosis.LOG_TIMEOUT_S):
+            async with concurrency.timeout(diagnosis.LOG_TIMEOUT_S):
                 await self._read(follows=False)
         except TimeoutError:
             self._progress.note("the rest of its log did not arrive in time")

@@ -18,6 +18,7 @@ from holdfast.applications.operations.client import ApplicationClient, ReleaseRe
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.forms import check_fields
 from holdfast.control.dashboard.viewer import FIELD_MANAGER, DashboardViewer
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
@@ -140,7 +141,7 @@ async def _await_writes(
     """
     name, listings = submitted.metadata.name, application.follow()
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(turn_s) as deadline, contextlib.aclosing(listings):
+        async with concurrency.timeout(turn_s) as deadline, contextlib.aclosing(listings):
             async for releases in listings:
                 current = next((each for each in releases if each.metadata.name == name), None)
                 if current is None:

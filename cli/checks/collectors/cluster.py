@@ -27,6 +27,7 @@ from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.objects import NOTICE, read_problems
 from holdfast.cli.output.problems import format_step
 from holdfast.runtime import traits
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1 import cluster_pb2
@@ -141,7 +142,7 @@ def _offset_s(remote_time: float, sent_at: float, received_at: float) -> float:
 async def _is_open(address: str) -> bool:
     host, _, port = address.rpartition(":")
     with contextlib.suppress(OSError, TimeoutError):
-        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+        async with concurrency.timeout(CONNECT_TIMEOUT_S):
             _, writer = await asyncio.open_connection(host.strip("[]"), int(port))
             writer.close()
             return True

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 from holdfast.api.errors import ApiError
 from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import FactKey, UnknownFact
-from holdfast.system.process import subprocesses
+from holdfast.system.process import concurrency, subprocesses
 
 LIMIT_S = 20.0
 """The time limit of a collector. A busy machine can take seconds to start a Holdfast program."""
@@ -39,7 +39,7 @@ async def run_collectors(
 
 async def _run_collector(collector: Collector, scope: CheckScope) -> Any:
     try:
-        async with asyncio.timeout(LIMIT_S):
+        async with concurrency.timeout(LIMIT_S):
             return await collector(scope)
     except TimeoutError:
         return UnknownFact(f"no answer within {LIMIT_S:.0f} s")

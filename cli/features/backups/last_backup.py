@@ -6,7 +6,6 @@ statuses of the backups in repositories.
 
 from __future__ import annotations
 
-import asyncio
 import json
 from typing import TYPE_CHECKING
 
@@ -14,6 +13,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import backups
 from holdfast.api.objects.load_balancer_pool import NAMESPACE
 from holdfast.api.values import times
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -28,7 +28,7 @@ async def record(client: Client, taken_at: float) -> bool:
     annotations = {backups.SAVED_ANNOTATION: times.time_text(int(taken_at))}
     body = json.dumps({"metadata": {"annotations": annotations}}).encode()
     try:
-        async with asyncio.timeout(WRITE_TIMEOUT_S):
+        async with concurrency.timeout(WRITE_TIMEOUT_S):
             await client.patch("namespaces", NAMESPACE, "", "merge", body)
     except (ApiError, TimeoutError):
         return False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection, Mapping
 
 from holdfast.api import kubeconfig
@@ -16,6 +15,7 @@ from holdfast.cli.cluster.settings import LocalClusterSettings
 from holdfast.cli.cluster.stop_order import StopWave, WaveSource
 from holdfast.cli.features.dependencies import dependency_graph
 from holdfast.cli.features.dependencies.dependency_graph import ListedNamespace
+from holdfast.system.process import concurrency
 
 FETCH_S = 5.0
 """How long to wait for a control node. Without one, pods stop in no particular order."""
@@ -69,7 +69,7 @@ async def fetch_waves(settings: LocalClusterSettings) -> list[StopWave]:
         return []
     try:
         async with (
-            asyncio.timeout(FETCH_S),
+            concurrency.timeout(FETCH_S),
             Client.connect(kubeconfig.load_admin(settings.kubeconfig)) as client,
         ):
             return waves_of(await dependency_graph.fetch(client, stale=True), settings.node_names)

@@ -29,6 +29,7 @@ from holdfast.cli.features.machines.executor import ActionAttempt, ActionError
 from holdfast.cli.features.machines.switch import ReleaseSwitcher
 from holdfast.cli.features.upgrades import packages
 from holdfast.system.packages.package_files import ReleaseError
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.machines.v1.machines_pb2 import MachineRequest
@@ -151,7 +152,7 @@ class _MachineTasks:
         """Return why the restarted programs do not serve the cluster yet, or ""."""
         name = self._machine.name
         try:
-            async with asyncio.timeout(_PROBE_S), Client.connect(self._endpoint()) as client:
+            async with concurrency.timeout(_PROBE_S), Client.connect(self._endpoint()) as client:
                 if self._machine.is_control:
                     if obstacle := await quorum.check_members(client, self._endpoint(), [name], ""):
                         return obstacle

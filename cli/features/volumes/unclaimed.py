@@ -15,6 +15,7 @@ from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects.storage import claims, deleted, directories, forgotten, matching
 from holdfast.api.objects.storage.forgotten import RememberedVolume
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -157,7 +158,7 @@ async def _wait(
     is_done: Callable[[], Awaitable[bool]], timeout_s: float, failure: str, volume: str
 ) -> None:
     try:
-        async with asyncio.timeout(timeout_s or None):
+        async with concurrency.timeout(timeout_s or None):
             while not await is_done():  # noqa: ASYNC110
                 await asyncio.sleep(_POLL_S)
     except TimeoutError:

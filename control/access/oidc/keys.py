@@ -22,6 +22,7 @@ import structlog
 from holdfast.control.access.oidc.claims import token_error
 from holdfast.control.access.oidc.settings import OidcIssuer
 from holdfast.system.http import client
+from holdfast.system.process import concurrency
 
 WELL_KNOWN = "/.well-known/openid-configuration"
 FETCH_S = 5.0
@@ -150,7 +151,7 @@ async def _request(tls: ssl.SSLContext, url: str, form: bytes = b"") -> bytes:
         headers.append(("Content-Type", "application/x-www-form-urlencoded"))
     exchange = client.post(url, headers, form, tls) if form else client.get(url, headers, tls)
     try:
-        async with asyncio.timeout(FETCH_S), exchange as (head, connection):
+        async with concurrency.timeout(FETCH_S), exchange as (head, connection):
             if head.status_code not in ((200, 400, 401) if form else (200,)):
                 raise ValueError(f"{url} returned {head.status_code}")
             body = await connection.read_up_to(BYTES_MAX + 1)

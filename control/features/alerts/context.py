@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import hashlib
 from collections.abc import Callable, Sequence
@@ -19,6 +18,7 @@ from holdfast.control.registry.intents import Intent
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
 from holdfast.system.network.ip_families import host_port
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -97,7 +97,7 @@ class AlertContext:
         """Return whether a quorum confirms that the term has not ended."""
         engine = self._manager.engine
         try:
-            async with asyncio.timeout(STORE_TIMEOUT_S):
+            async with concurrency.timeout(STORE_TIMEOUT_S):
                 await engine.barrier()
         except (StoreError, TimeoutError):
             return False

@@ -23,6 +23,7 @@ from holdfast.control.features.alerts.context import STORE_TIMEOUT_S, AlertConte
 from holdfast.control.features.alerts.machine import OwedNotification
 from holdfast.control.features.alerts.process import start_sender
 from holdfast.control.features.alerts.sender.protocol import SEND_TIMEOUT_S, SendOrder, SendResult
+from holdfast.system.process import concurrency
 from holdfast.system.process.backoff import backoff_s
 from holdfast.system.process.concurrency import shield
 
@@ -64,7 +65,7 @@ class AlertCourier:
         """Begin no more deliveries, and finish those that have begun."""
         self._is_stopping = True
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(SHUTDOWN_S):
+            async with concurrency.timeout(SHUTDOWN_S):
                 await asyncio.gather(*self._running.values(), return_exceptions=True)
 
     async def _deliver(
@@ -101,7 +102,7 @@ class AlertCourier:
         while True:
             for write in (self._context.change_status, self._change_through_leader):
                 with contextlib.suppress(ApiError, TimeoutError):
-                    async with asyncio.timeout(STORE_TIMEOUT_S):
+                    async with concurrency.timeout(STORE_TIMEOUT_S):
                         return await write(alert, change)
             await asyncio.sleep(backoff_s(retries, 0.1, STORE_TIMEOUT_S))
             retries += 1

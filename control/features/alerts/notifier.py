@@ -16,6 +16,7 @@ from holdfast.control.features.alerts.courier import TAKEOVER_S, AlertCourier
 from holdfast.control.features.alerts.sender.protocol import SendError
 from holdfast.control.informer import subscribed, wait_until
 from holdfast.control.registry.intents import Intent
+from holdfast.system.process import concurrency
 from holdfast.system.process.backoff import backoff_s
 from holdfast.system.process.side_work import log_failure
 
@@ -157,7 +158,7 @@ class AlertNotifier:
         """Wait for the next attempt, which comes early if a test shows that the receiver works."""
         await asyncio.sleep(RETRY_S)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(delay_s - RETRY_S):
+            async with concurrency.timeout(delay_s - RETRY_S):
                 await wait_until(
                     self._context.cache, lambda: not self._is_failing(entry), entry.key.resource
                 )

@@ -12,6 +12,7 @@ import orjson
 from holdfast.control.features.alerts.sender import protocol
 from holdfast.control.features.alerts.sender.protocol import SendOrder, SendResult
 from holdfast.control.library_process import start_module
+from holdfast.system.process import concurrency
 
 _TIMED_OUT = SendResult(protocol.TIMED_OUT)
 
@@ -56,7 +57,7 @@ async def _exchange(child: asyncio.subprocess.Process, line: bytes, timeout_s: f
     if not child.stdin.is_closing():
         child.stdin.write(line + b"\n")
     try:
-        async with asyncio.timeout(timeout_s):
+        async with concurrency.timeout(timeout_s):
             if answer := await child.stdout.readline():
                 return SendResult(**orjson.loads(answer))
             code = await child.wait()

@@ -53,6 +53,7 @@ from holdfast.control.features.backups.progress import BackupFailedError, Backup
 from holdfast.control.features.backups.repository import prepared_commit
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import in_background
 from holdfast.system.text.phrases import size_text
 
@@ -132,7 +133,7 @@ class BackupRun:
         failure = f"it did not finish within {limit_s} s (spec.activeDeadlineSeconds)"
         try:
             if left_s > 0 and not self._stop_reason:
-                async with asyncio.timeout(left_s) as self._limit:
+                async with concurrency.timeout(left_s) as self._limit:
                     return await self._take()
         except TimeoutError:
             failure += f" while {self._backup.status.message}"
@@ -419,7 +420,7 @@ class BackupRun:
 
     async def _cancel_task(self, task_id: str) -> None:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CANCEL_S):
+            async with concurrency.timeout(CANCEL_S):
                 await self._term.agents.cancel(self._node_tasks[task_id], task_id)
 
 

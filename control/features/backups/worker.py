@@ -20,6 +20,7 @@ from holdfast.api.objects import conditions
 from holdfast.control.features.backups import catalog
 from holdfast.control.features.backups.lifecycle import IN_USE_RECHECK_S, deletion, event
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.system.process import concurrency
 from holdfast.system.process.backoff import next_backoff_s
 from holdfast.system.process.concurrency import wait_for_event
 
@@ -121,7 +122,7 @@ class RepositoryWorker:
                 lambda copy: setattr(copy.status, "id", repository_id),
             )
         known = catalog.listed(term.cache, self._name)
-        async with asyncio.timeout(LIST_S):
+        async with concurrency.timeout(LIST_S):
             snapshots = await repository.objects.snapshots()
         ids = {snapshot.id for snapshot in snapshots}
         self._invalid_manifests &= ids
@@ -146,7 +147,7 @@ class RepositoryWorker:
         ids: Collection[str],
     ) -> list[str]:
         """Make objects of the backups in these manifests. One that is damaged hides no other."""
-        async with asyncio.timeout(LIST_S):
+        async with concurrency.timeout(LIST_S):
             results = await asyncio.gather(
                 *map(repository.read_manifest, manifests), return_exceptions=True
             )

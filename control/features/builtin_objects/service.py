@@ -20,6 +20,7 @@ from holdfast.control.informer import wait_until
 from holdfast.control.registry import Intent, IntentVerb, shipped_crds
 from holdfast.control.registry.bootstrap import IDENTITY, storage_class_creation
 from holdfast.control.registry.registry import CREATED_ONCE
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
@@ -74,7 +75,7 @@ class BuiltinObjectsService:
             elif await self._create(intent, reply):
                 created.append(name)
         try:
-            async with asyncio.timeout(ESTABLISHED_S):
+            async with concurrency.timeout(ESTABLISHED_S):
                 await wait_until(
                     cache, lambda: all(map(self._is_established, created)), CRD_RESOURCE
                 )

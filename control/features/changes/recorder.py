@@ -25,6 +25,7 @@ from holdfast.control.features.changes.rows import ChangeSeries, HistoryRow
 from holdfast.control.store.commands import ANY, Commit, Key, StoreWrite
 from holdfast.control.store.engine import StoreError
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import shield, wait_for_event
 from holdfast.system.process.side_work import log_failure
 from holdfast.system.text.redaction import redact_credentials
@@ -115,7 +116,7 @@ class ChangeRecorder:
         if self._backlog or self._lock.locked():
             # The round continues if the caller gives up, so that it loses no change.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
+                async with concurrency.timeout(timeout_s):
                     await shield(self._round(FLUSH_WEIGHT))
 
     async def stop(self) -> None:

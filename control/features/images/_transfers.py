@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
+from holdfast.system.process import concurrency
 
 WAITING_MAX, NAMESPACE_WAITING_MAX = 2 * images.BLOBS_MAX, images.BLOBS_MAX
 SPARE_PLACES = 4
@@ -58,7 +59,7 @@ class TransferLimiter:
         """Return once `hold` will succeed, if nothing else is awaited before it."""
         queue = self._queues.setdefault(namespace, asyncio.Lock())
         with self._waiting.take(namespace), contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(images.TRANSFER_S), queue:
+            async with concurrency.timeout(images.TRANSFER_S), queue:
                 while self._active.free(namespace) <= SPARE_PLACES:
                     self._freed.clear()
                     await self._freed.wait()

@@ -30,6 +30,7 @@ from holdfast.api.features.images.images import CHUNK_BYTES, STORE_UNUSABLE
 from holdfast.api.transport.channel import GrpcChannel
 from holdfast.api.transport.status import RpcError, StatusCode
 from holdfast.system.packages import installed_programs, outside_programs
+from holdfast.system.process import concurrency
 
 CALL_S = 60.0
 NO_SUCH_BLOB = "the namespace has no such blob"
@@ -197,7 +198,7 @@ class ContentEngine:
         channel = GrpcChannel(f"unix:/proc/self/fd/{descriptor}/socket")
         self._resources.push_async_callback(channel.close)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CALL_S):
+            async with concurrency.timeout(CALL_S):
                 while child.returncode is None:
                     with contextlib.suppress(RpcError):
                         await channel.connect()

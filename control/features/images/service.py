@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
@@ -21,6 +20,7 @@ from holdfast.control.features.images.node_pulls import NodePuller
 from holdfast.control.informer import wait_until
 from holdfast.control.registry import image_references
 from holdfast.control.rpc.interceptors import bidirectional_handler, leader_only, unary
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.control.cluster.manager import RpcGuards
@@ -155,7 +155,7 @@ class ImageStoreService:
             )
 
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(RECOVERY_S):
+            async with concurrency.timeout(RECOVERY_S):
                 await wait_until(self._cache, is_examined, images.RESOURCE)
 
     async def _replicate(self, request: wire.BlobDigests, caller: Identity) -> wire.MissingBlobs:
@@ -174,7 +174,7 @@ class ImageStoreService:
 
 async def _receive(stream: ServerCall) -> wire.BlobChunk:
     try:
-        async with asyncio.timeout(STALL_S):
+        async with concurrency.timeout(STALL_S):
             chunk = await stream.read()
     except TimeoutError:
         raise ApiError(Reason.TIMEOUT, f"the upload sent nothing for {STALL_S:g} s") from None

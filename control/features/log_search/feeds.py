@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.control.sessions.streams import DialBackStream
+from holdfast.system.process import concurrency
 
 SILENCE_S = 30.0
 """How long a node may send nothing. It sends a heartbeat every two seconds."""
@@ -114,7 +115,7 @@ class NodeFeed:
 async def _read_batch(stream: DialBackStream) -> wire.NodeLogBatch:
     data = bytearray()
     try:
-        async with asyncio.timeout(SILENCE_S):
+        async with concurrency.timeout(SILENCE_S):
             while len(data) <= BATCH_BYTES_MAX:
                 if (frame := await stream.read()) is None:
                     raise ApiError(Reason.UNAVAILABLE, "its stream ended early")

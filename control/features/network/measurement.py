@@ -24,6 +24,7 @@ from holdfast.control.access.authorization import authorize
 from holdfast.control.audit import recording
 from holdfast.control.features.network.nodes import path_end
 from holdfast.control.timeslice import Slices
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.control.cache import Cache
@@ -99,7 +100,7 @@ class NetworkMeasurer:
             end = path_end(self._cache, node)
             try:
                 if not end.obstacle:
-                    async with asyncio.timeout(NODE_TIMEOUT_S):
+                    async with concurrency.timeout(NODE_TIMEOUT_S):
                         reply.results.append(await self._ask(node, PathQuery(peers=peers)))
             except ApiError as error:
                 end.obstacle = _OBSTACLES.get(error.reason, MeasurementObstacle.FAILED)

@@ -28,6 +28,7 @@ from holdfast.control.sessions.versions import require_supported_node
 from holdfast.control.store.engine import StoreError
 from holdfast.control.taskgroup import run_together
 from holdfast.control.timeslice import Slices, collect
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
@@ -135,7 +136,7 @@ class PolicyDistributor:
         if term is None:
             return "the leader is changing"
         try:
-            async with asyncio.timeout(ADDRESS_S):
+            async with concurrency.timeout(ADDRESS_S):
                 lookup = await term.sync.wait_indexed(node, check)
         except TimeoutError:
             return "the control plane has not recorded the pod's address"

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.rpc.v1 import policies_pb2 as wire
 from holdfast.control.features.networkpolicy.denials import DenialLimiter
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait
 
 if TYPE_CHECKING:
@@ -155,7 +156,7 @@ class NodeProxy:
     async def wait_applied(self, revision: int, deadline: float) -> bool:
         """Return whether the proxy applies a revision by the deadline and reports no problem."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout_at(deadline):
+            async with concurrency.timeout_at(deadline):
                 while self.applied_revision < revision and not self.problem:
                     await self._progressed.wait()
         return self.applied_revision >= revision and not self.problem

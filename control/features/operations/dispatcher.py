@@ -31,6 +31,7 @@ from holdfast.control.dispatcher import TaskDispatcher
 from holdfast.control.features.operations.controller import OperationController, ReceivedReply
 from holdfast.control.informer import Informer, wait_until
 from holdfast.control.verbs.streams import connect_request
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.operations.v1.operations_pb2 import Operation, OperationPodStatus
@@ -224,7 +225,7 @@ class OperationDispatcher:
             execution.may_have_arrived = True
             try:
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(until - now) as timeout:
+                    async with concurrency.timeout(until - now) as timeout:
                         execution.interrupt = None if request.hang_up else timeout
                         try:
                             return await self._agents.call(node, request)

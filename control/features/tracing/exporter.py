@@ -26,6 +26,7 @@ from holdfast.control.trace_settings import GRPC, CollectorSettings
 from holdfast.system.http import client as http
 from holdfast.system.http.connection import get_header
 from holdfast.system.network.ip_families import host_port
+from holdfast.system.process import concurrency
 
 QUEUE_SPANS_MAX = 10_000
 SPAN_BYTES_MAX = 4096
@@ -142,7 +143,7 @@ class SpanExporter:
         headers |= {**dict(self.settings.headers), "content-type": "application/x-protobuf"}
         try:
             async with (
-                asyncio.timeout(self.settings.timeout_s),
+                concurrency.timeout(self.settings.timeout_s),
                 http.post(url, list(headers.items()), request, self._tls) as (head, connection),
             ):
                 body = await connection.read_up_to(RESPONSE_BYTES_MAX)

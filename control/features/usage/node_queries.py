@@ -11,6 +11,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.sessions_pb2 import Ticket
 from holdfast.api.rpc.v1.usage_history_pb2 import NodeHistoryReply, NodeHistoryRequest
 from holdfast.control.sessions.streams import StreamBroker
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait
 from holdfast.system.text import phrases
 
@@ -56,7 +57,7 @@ async def ask_nodes(
         for node, request in waiting:
             request.now = clock()
             try:
-                async with asyncio.timeout(NODE_TIMEOUT_S):
+                async with concurrency.timeout(NODE_TIMEOUT_S):
                     reply = await ask(node, request)
             except TimeoutError:
                 continue
@@ -71,7 +72,7 @@ async def ask_nodes(
 
     workers = [asyncio.create_task(work()) for _ in range(min(len(requests), CONCURRENCY_MAX))]
     try:
-        async with asyncio.timeout(DEADLINE_S):
+        async with concurrency.timeout(DEADLINE_S):
             await asyncio.gather(*workers)
     except TimeoutError:
         pass

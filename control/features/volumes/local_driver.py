@@ -26,6 +26,7 @@ from holdfast.api.objects.storage.directories import DirectoryState
 from holdfast.api.rpc.v1.volume_tasks_pb2 import VolumeCopy, VolumeLocation, VolumeTask
 from holdfast.control.controllers.csi.requests import RESERVED_PREFIX
 from holdfast.control.sessions.drivers import CsiCaller, CsiDriverError
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -76,7 +77,7 @@ class LocalCsiDriver:
         if method not in handlers:
             raise CsiDriverError(_INVALID_ARGUMENT, f"{claims.LOCAL} is not a CSI driver")
         try:
-            async with asyncio.timeout(CALL_S):
+            async with concurrency.timeout(CALL_S):
                 return await handlers[method](node, request)
         except TimeoutError:
             raise CsiDriverError(_UNAVAILABLE, "the node has not finished yet") from None
@@ -188,7 +189,7 @@ class LocalCsiDriver:
 
         try:
             # The time counts from the node's first report, so that silence is an error.
-            async with asyncio.timeout(None) as following:
+            async with concurrency.timeout(None) as following:
                 await self._run(node, task, on_progress)
         except TimeoutError:
             return False

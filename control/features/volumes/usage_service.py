@@ -20,6 +20,7 @@ from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.control.access.authorization import authorize
 from holdfast.control.audit import recording
 from holdfast.control.rpc.interceptors import leader_only, unary
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
@@ -63,7 +64,7 @@ class VolumeUsageService:
         """Return the usage of one claim, or why that is unknown. It authorizes nobody."""
         try:
             node, query = self._locate(namespace, claim)
-            async with asyncio.timeout(TIMEOUT_S), self._seats:
+            async with concurrency.timeout(TIMEOUT_S), self._seats:
                 stream = await self._streams.open(node, Ticket(volume_usage=query))
                 try:
                     data = await stream.read_reply(REPLY_BYTES_MAX)

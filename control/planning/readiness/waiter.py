@@ -31,6 +31,7 @@ from holdfast.control.verbs.decoding import decode
 from holdfast.control.verbs.errors import to_api_error
 from holdfast.control.verbs.flowcontrol import costs
 from holdfast.control.verbs.read import serialize_for_subresource
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
@@ -236,7 +237,7 @@ class ReadinessWaiter:
             return 0
         revision = self._revision_before(COMPILE_S)
         try:
-            async with asyncio.timeout(GATEWAY_ACK_S):
+            async with concurrency.timeout(GATEWAY_ACK_S):
                 await term.wait_applied()
         except (TimeoutError, ApiError):
             return 0

@@ -45,6 +45,7 @@ from holdfast.control.scheduler.loop import SchedulerLoop
 from holdfast.control.verbs.patch import PatchHandler
 from holdfast.control.verbs.read import ReadHandler
 from holdfast.control.verbs.write import WriteHandler
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
@@ -248,7 +249,7 @@ class PlanSimulation:
         self._horizon = self._loop.time() + HORIZON_S
         self._quiet_since = self._loop.time()
         try:
-            async with asyncio.timeout(WORK_S):
+            async with concurrency.timeout(WORK_S):
                 await run_until_idle(self._loop, self._is_quiet)
         except TimeoutError:
             return f"it had not settled after {WORK_S:.0f} s of work"

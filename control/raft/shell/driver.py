@@ -53,6 +53,7 @@ from holdfast.control.raft.shell.timers import EarlyElection, TickTimer
 from holdfast.control.raft.shell.waiters import RaftWaiters
 from holdfast.control.raft.storage import LogStorage
 from holdfast.control.timeslice import STORE_SLICE_S
+from holdfast.system.process import concurrency
 
 IDLE_FLUSH_S = 0.02
 """How long applied changes that are not on disk wait for a log write to share a transaction with.
@@ -400,7 +401,7 @@ class RaftDriver:
                 await self._router.to_write.wait()
                 continue
             try:
-                async with asyncio.timeout(self._flush_s):
+                async with concurrency.timeout(self._flush_s):
                     await self._router.to_write.wait()
             except TimeoutError:
                 if self._paused:

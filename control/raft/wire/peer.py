@@ -22,6 +22,7 @@ from holdfast.control.raft.messages import MessageType, RaftMessage
 from holdfast.control.raft.shell.interfaces import LocalMember, SnapshotLostError
 from holdfast.control.raft.wire import codec
 from holdfast.control.raft.wire.stream import PeerStream
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 log = structlog.get_logger()
@@ -153,7 +154,7 @@ class RaftPeer:
         host, _, port = self.address.rpartition(":")
         try:
             for _ in range(PROBES):
-                async with asyncio.timeout(PROBE_TIMEOUT_S):
+                async with concurrency.timeout(PROBE_TIMEOUT_S):
                     _, writer = await asyncio.open_connection(host.strip("[]"), int(port))
                 writer.close()
                 await asyncio.sleep(PROBE_INTERVAL_S)

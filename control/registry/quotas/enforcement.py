@@ -32,6 +32,7 @@ from holdfast.control.registry.quotas.accounts import InFlightWrite, NamespaceUs
 from holdfast.control.registry.quotas.ledger import QuotaLedger
 from holdfast.control.store.commands import Commit, Key, StoreWrite
 from holdfast.control.store.engine import StoreError
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import TaskSet
 
 if TYPE_CHECKING:
@@ -167,7 +168,7 @@ class QuotaEnforcer:
             if not self._stale:
                 deadline = self._ledger.deadline()
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(
+                    async with concurrency.timeout(
                         None if deadline == math.inf else max(0.0, deadline - self._clock())
                     ):
                         await self._wake.wait()

@@ -6,7 +6,6 @@ counts as one of the caller's long-running requests instead.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import dataclasses
 from collections import Counter
@@ -30,6 +29,7 @@ from holdfast.control.rest.messages import RestRequest, RestResponse, UpgradeRes
 from holdfast.control.rest.streams import relay
 from holdfast.control.verbs.flowcontrol.controller import RETRY_S, FlowController
 from holdfast.control.webhooks import connections
+from holdfast.system.process import concurrency
 
 RESPONSE_S = 60.0
 """The time limit for the response headers."""
@@ -86,7 +86,7 @@ class AggregatorProxy:
             cleanup = on_failure.enter_context(contextlib.ExitStack())
             cleanup.enter_context(self._flow_control.acquire_long_running(identity))
             try:
-                async with asyncio.timeout(RESPONSE_S):
+                async with concurrency.timeout(RESPONSE_S):
                     response = await self._forward(item, request, identity, cleanup)
             except connections.FAILURES as error:
                 reason = Reason.TIMEOUT if isinstance(error, TimeoutError) else Reason.UNAVAILABLE

@@ -16,6 +16,7 @@ from typing import Any, cast
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport import bulk_writes
 from holdfast.control.rest.http.parser import IncomingRequest, RequestParser
+from holdfast.system.process import concurrency
 
 BODY_BYTES_MAX = 3 << 20
 """The same limit as in Kubernetes. An object is at most 1.5 MiB."""
@@ -100,7 +101,10 @@ class ServerConnection(asyncio.Protocol):
         _check_size(int(incoming.headers.get("Content-Length", "0").lstrip("0") or 0))
         content = bytearray()
         try:
-            async with asyncio.timeout(BODY_S), contextlib.aclosing(self.stream(incoming)) as parts:
+            async with (
+                concurrency.timeout(BODY_S),
+                contextlib.aclosing(self.stream(incoming)) as parts,
+            ):
                 async for part in parts:
                     content += part
                     _check_size(len(content))
@@ -122,7 +126,7 @@ class ServerConnection(asyncio.Protocol):
                 yield part
                 continue
             try:
-                async with asyncio.timeout(BODY_S):
+                async with concurrency.timeout(BODY_S):
                     await self.wait_for_input()
             except TimeoutError:
                 raise ApiError(Reason.TIMEOUT, f"the body took longer than {BODY_S:g} s") from None
@@ -135,7 +139,7 @@ class ServerConnection(asyncio.Protocol):
         """
         self._due_at = self._loop.time() + IDLE_S
         try:
-            async with asyncio.timeout(LINGER_S):
+            async with concurrency.timeout(LINGER_S):
                 while not incoming.is_complete:
                     incoming.body.clear()
                     await self.wait_for_input()

@@ -18,6 +18,7 @@ from holdfast.control.rest.http import heads
 from holdfast.control.rest.http.connections import CHUNK, ServerConnection
 from holdfast.control.rest.http.parser import IncomingRequest
 from holdfast.control.rest.messages import RestResponse
+from holdfast.system.process import concurrency
 
 RESPONSE_S = 60.0
 """A client that does not read a large response within this time is disconnected."""
@@ -101,7 +102,7 @@ async def _send_large(
         connection, incoming, response, encoding_header + heads.LENGTH % sum(map(len, pieces))
     )
     try:
-        async with asyncio.timeout(RESPONSE_S):
+        async with concurrency.timeout(RESPONSE_S):
             for portion in _portions([head, *pieces] if _has_body(incoming, response) else [head]):
                 connection.write(portion)
                 await connection.drain()
@@ -198,7 +199,7 @@ async def _stream(
         if response.attach is not None and chunked:
             response.attach(connection.write_chunk_if_ready)
         try:
-            async with asyncio.timeout(response.duration_s) as limit:
+            async with concurrency.timeout(response.duration_s) as limit:
                 async for part in parts:
                     if part:  # an empty chunk would end the body
                         connection.write(CHUNK % (len(part), part) if chunked else part)

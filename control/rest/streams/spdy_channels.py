@@ -7,7 +7,6 @@ module translates between those streams and the messages of the WebSocket protoc
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
 from collections.abc import Mapping
 
@@ -15,6 +14,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.transport import spdy
 from holdfast.control.rest.messages import UpgradedSocket
 from holdfast.control.rest.streams import channels
+from holdfast.system.process import concurrency
 
 OPENING_S = 30.0
 """The time a client has to open its streams before it is disconnected, as in Kubernetes."""
@@ -64,7 +64,7 @@ class SpdyChannels:
         Raises ApiError if it disconnects, opens an unknown stream or takes too long.
         """
         try:
-            async with asyncio.timeout(OPENING_S):
+            async with concurrency.timeout(OPENING_S):
                 while len(self._streams) < sum(expected.values()):
                     if not await self._read():
                         message = "the client did not open all of its streams"

@@ -5,7 +5,6 @@ Each event is one text message.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import AsyncGenerator
 from functools import partial
@@ -16,6 +15,7 @@ from holdfast.control.rest.messages import (
     UpgradedSocket,
     UpgradeResponse,
 )
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import in_background
 
 
@@ -43,7 +43,7 @@ async def _serve(
     with contextlib.suppress(TimeoutError):
         async with (
             contextlib.aclosing(lines),
-            asyncio.timeout(duration_s) as limit,
+            concurrency.timeout(duration_s) as limit,
             in_background(listen()),
         ):
             async for part in lines:

@@ -20,6 +20,7 @@ from holdfast.control.store.commands import ABSENT, Commit, Key, StoreRow, Store
 from holdfast.control.store.encryption.cipher import KEY_BYTES, KEYS, SECRET, key_number
 from holdfast.control.store.encryption.engine import EncryptingEngine
 from holdfast.control.store.engine import Engine, StoreError
+from holdfast.system.process import concurrency
 
 POLL_S = 10.0
 """The pause between two rounds of `run`. A rotation ends it early."""
@@ -102,7 +103,7 @@ class DataKeyManager:
             except StoreError as error:
                 log.info("encryption postponed", why=str(error))  # retried in the next round
             try:
-                async with asyncio.timeout(POLL_S):
+                async with concurrency.timeout(POLL_S):
                     await self._rotated.wait()
             except TimeoutError:
                 pass

@@ -24,6 +24,7 @@ from holdfast.control.store.engine import StoreError
 from holdfast.control.store.etcd.connection import EtcdClient, EtcdCompactedError, EtcdDeniedError
 from holdfast.control.store.etcd.replica import EtcdReplica
 from holdfast.control.store.history import SAMPLE_S, RevisionSamples
+from holdfast.system.process import concurrency
 
 LEFT_TO_ETCD = (
     "etcd lets only its root role compact: start etcd with --auto-compaction-retention=10m, "
@@ -81,7 +82,7 @@ class EtcdCompactor:
                 log.warning("store maintenance postponed", error=str(error))
             self._due.clear()
             try:
-                async with asyncio.timeout(max(0.0, sampled_at + SAMPLE_S - now())):
+                async with concurrency.timeout(max(0.0, sampled_at + SAMPLE_S - now())):
                     await self._due.wait()
             except TimeoutError:
                 continue

@@ -30,6 +30,7 @@ from holdfast.api.etcd.v1 import etcd_pb2 as etcd
 from holdfast.api.etcd.v1 import etcd_pb2_grpc
 from holdfast.control.store.engine import DiskFullError, StoreError
 from holdfast.control.store.etcd.target import EtcdTarget
+from holdfast.system.process import concurrency
 from holdfast.system.process.backoff import next_backoff_s
 
 T = TypeVar("T")
@@ -173,7 +174,7 @@ class EtcdClient:
         """
         if member is not self.member:
             raise self._unresponsive(member)
-        wait = asyncio.timeout(timeout_s)
+        wait = concurrency.timeout(timeout_s)
         try:
             async with wait:
                 member.waits.add(wait)

@@ -48,6 +48,7 @@ from holdfast.control.store.etcd.values import ControlNodeList, ControlNodeRecor
 from holdfast.control.store.etcd.writer import EtcdWriter
 from holdfast.control.store.group_commit import add_all, join
 from holdfast.control.store.state import reject_all
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait
 
 log = structlog.get_logger()
@@ -175,7 +176,7 @@ class EtcdEngine:
         jobs = (self._replica.follow, self._lead, self._compactor.run, self._registration.run)
         self._tasks = [asyncio.create_task(self._guard(job)) for job in jobs]
         try:
-            async with asyncio.timeout(START_S):
+            async with concurrency.timeout(START_S):
                 await self._replica.wait_applied(self._listed_revision)
                 while not (self._writer.term or self._other_leads()):
                     await self._wait_for_leader_change()
@@ -281,7 +282,7 @@ class EtcdEngine:
         self._stopping = True
         if not self._failure:
             try:
-                async with asyncio.timeout(STOP_S):
+                async with concurrency.timeout(STOP_S):
                     await self._writer.finish()
             except TimeoutError:
                 log.warning("stopping the store with commits in flight")
@@ -380,7 +381,7 @@ class EtcdEngine:
         """
         connection = self._require_open()
         try:
-            async with asyncio.timeout(BARRIER_S):
+            async with concurrency.timeout(BARRIER_S):
                 head_revision = await queries.head_revision(connection, self._layout, BARRIER_S)
                 await self._replica.wait_applied(head_revision)
         except TimeoutError:

@@ -24,6 +24,7 @@ from holdfast.control.store.etcd.layout import EtcdLayout
 from holdfast.control.store.etcd.revisions import CHANGES_MAX, RevisionMap
 from holdfast.control.store.etcd.transactions import get_op
 from holdfast.control.store.etcd.watch import revisions_between
+from holdfast.system.process import concurrency
 
 LOAD_BYTES = 1 << 20
 """The target size of one response. The number of keys requested adapts to their size."""
@@ -158,18 +159,20 @@ async def read_history(
     deadline = clock() + HISTORY_S
     while start <= end and len(changes) < limit and total_bytes < HISTORY_BYTES:
         try:
-            async with asyncio.timeout_at(deadline):
-                async with aclosing(revisions_between(connection, layout, start, end)) as stream:
-                    async for main, events in stream:
-                        parsed = event_decoder.parse(layout, main, events)
-                        for commit in event_decoder.decode_commits(
-                            layout, revisions, parsed, previous_row
-                        ):
-                            changes += [change for change in commit if change.revision > after]
-                            total_bytes += sum(len(change.value or b"") for change in commit)
-                        start = main + 1
-                        if len(changes) >= limit or total_bytes >= HISTORY_BYTES:
-                            break
+            async with (
+                concurrency.timeout_at(deadline),
+                aclosing(revisions_between(connection, layout, start, end)) as stream,
+            ):
+                async for main, events in stream:
+                    parsed = event_decoder.parse(layout, main, events)
+                    for commit in event_decoder.decode_commits(
+                        layout, revisions, parsed, previous_row
+                    ):
+                        changes += [change for change in commit if change.revision > after]
+                        total_bytes += sum(len(change.value or b"") for change in commit)
+                    start = main + 1
+                    if len(changes) >= limit or total_bytes >= HISTORY_BYTES:
+                        break
         except TimeoutError as error:
             if changes:
                 break

@@ -42,6 +42,7 @@ from holdfast.control.store.etcd.values import (
 )
 from holdfast.control.store.etcd.watch import Revision, WatchCompactedError, events
 from holdfast.control.timeslice import STORE_SLICE_S
+from holdfast.system.process import concurrency
 from holdfast.system.process.backoff import next_backoff_s
 from holdfast.system.process.concurrency import cancel_and_wait
 
@@ -254,7 +255,7 @@ class EtcdReplica:
                 self._is_ahead |= newest < known
                 if self._is_ahead and self._stream:
                     self._stream.cancel()
-                async with asyncio.timeout(HEAD_POLL_S):
+                async with concurrency.timeout(HEAD_POLL_S):
                     await self.wait_applied(newest)
             except StoreError as error:  # the client has already failed over
                 log.debug("failed to read the head key", error=str(error))

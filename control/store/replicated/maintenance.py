@@ -22,6 +22,7 @@ from holdfast.control.store.engine import FatalStoreError, StoreError
 from holdfast.control.store.history import SAMPLE_S, RevisionSamples
 from holdfast.control.store.replicated import snapshot_tables
 from holdfast.control.store.replicated.loader import OpenStore
+from holdfast.system.process import concurrency
 
 log = structlog.get_logger()
 
@@ -121,7 +122,7 @@ class DatabaseMaintenance:
             except StoreError as error:  # the disk or queue is full; retried in the next round
                 log.warning("store maintenance postponed", error=str(error))
             try:
-                async with asyncio.timeout(max(0.0, sampled_at + SAMPLE_S - clock())):
+                async with concurrency.timeout(max(0.0, sampled_at + SAMPLE_S - clock())):
                     await self._due.wait()
             except TimeoutError:
                 continue

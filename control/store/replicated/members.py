@@ -8,7 +8,6 @@ and its calls are rejected.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -26,6 +25,7 @@ from holdfast.control.store import formats, records
 from holdfast.control.store.commands import ABSENT, ANY, Commit, Key, StoreWrite
 from holdfast.control.store.engine import NotLeaderError, StoreError, UnknownOutcomeError
 from holdfast.control.store.replicated.loader import OpenStore
+from holdfast.system.process import concurrency
 
 RESOURCE = "~members"
 CAUGHT_UP_SHARE = 0.9
@@ -243,7 +243,7 @@ class RaftMembership:
             return
         self._driver.transfer(member)
         try:
-            async with asyncio.timeout(TRANSFER_S):
+            async with concurrency.timeout(TRANSFER_S):
                 await self._driver.wait_for_state(lambda view: view.leader == member)
         except TimeoutError:
             raise StoreError(
@@ -258,7 +258,7 @@ class RaftMembership:
         if self._driver.view.leads and (chosen := successor(self.statuses())):
             self._driver.transfer(chosen.member.id)
             with suppress(TimeoutError):
-                async with asyncio.timeout(HAND_OVER_S):
+                async with concurrency.timeout(HAND_OVER_S):
                     await self._driver.wait_for_state(lambda view: not view.leads)
 
     def _require(self, member: int) -> str:
@@ -278,7 +278,7 @@ class RaftMembership:
         except ProposalDroppedError:
             raise NotLeaderError("this control node is not the leader: try again") from None
         try:
-            async with asyncio.timeout(CHANGE_S):
+            async with concurrency.timeout(CHANGE_S):
                 await self._driver.wait_applied(index)
         except TimeoutError:
             raise UnknownOutcomeError(

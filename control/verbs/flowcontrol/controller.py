@@ -20,6 +20,7 @@ from holdfast.control.access.attributes import AccessAttributes
 from holdfast.control.cache import Cache
 from holdfast.control.verbs.flowcontrol import flowschemas
 from holdfast.control.verbs.flowcontrol.fairqueue import FairQueues, FlowLimits
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import shield
 
 WAIT_S = 15.0
@@ -204,7 +205,7 @@ class FlowController:
             self._count_rejection(level, _QUEUE_FULL)
             raise self._reject(f'"{flow}" has too many concurrent requests')
         try:
-            async with asyncio.timeout(WAIT_S):
+            async with concurrency.timeout(WAIT_S):
                 # The seats may be granted between a cancellation and the handler below.
                 await shield(granted)
         except BaseException as error:

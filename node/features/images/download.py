@@ -19,6 +19,7 @@ from holdfast.api.values import names
 from holdfast.node.features.images import salts as layer_salts
 from holdfast.node.features.images.salts import LayerChecksum, LayerSalter, LayerSalts, SaltedLayer
 from holdfast.system.packages.package_files import own_architecture
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import read_ahead
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ class ImageDownload:
                 archive = self._archive(manifest, config, layers)
             await self._runtime.import_images(archive)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LISTED_S):
+            async with concurrency.timeout(LISTED_S):
                 while True:  # CRI learns of an import from an event.
                     status = await self._runtime.image_status(self._name)
                     if status is not None and self._image_id.endswith(status.id):

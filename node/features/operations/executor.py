@@ -37,6 +37,7 @@ from holdfast.runtime.interface import (
 )
 from holdfast.system.files import atomic_files
 from holdfast.system.files.atomic_files import ORDINARY_MODE, Durability
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait, shield, uninterrupted
 
 if TYPE_CHECKING:
@@ -245,7 +246,7 @@ async def _await_command(
             timeout.reschedule(0)
 
     try:
-        async with asyncio.timeout(request.timeout_s) as timeout:
+        async with concurrency.timeout(request.timeout_s) as timeout:
             watcher = asyncio.create_task(expire_on_hang_up(timeout))
             try:
                 reply.exit_code = await collect()

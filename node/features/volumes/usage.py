@@ -26,6 +26,7 @@ from holdfast.node.machine.pod import PodMachine
 from holdfast.node.stats import disks
 from holdfast.node.streams.dial import TicketStream
 from holdfast.node.volumemanager import mounter
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import shield
 
 WAIT_S = 3.0
@@ -78,7 +79,7 @@ class VolumeMeter:
             measurement = kept[key] = _Measurement()
             threading.Thread(target=_run, args=(*key, measurement), daemon=True).start()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(WAIT_S):
+            async with concurrency.timeout(WAIT_S):
                 await shield(asyncio.wrap_future(measurement.expires_at))
         usage = copy_of(measurement.usage)
         if query.directory and self._would_keep_deleted is not None:

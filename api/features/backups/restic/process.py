@@ -23,6 +23,7 @@ from holdfast.api.features.backups.restic.failures import ResticCause, ResticErr
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
 from holdfast.system.network import proxy_variables
 from holdfast.system.packages import installed_programs, outside_programs
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import shield
 
 ERROR_LINES_MAX = 10_000
@@ -64,7 +65,7 @@ class ResticProcess:
         try:
             self._interrupt()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(STOP_S):
+                async with concurrency.timeout(STOP_S):
                     while await self.stdout.read(LINE_BYTES_MAX):
                         pass
                     await self._child.wait()

@@ -19,6 +19,7 @@ from holdfast.api.features.backups.restic import failures, process
 from holdfast.api.features.backups.restic.failures import ResticCause, ResticError
 from holdfast.api.features.backups.restic.process import ResticProcess
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait
 
 DATA = "data"
@@ -282,7 +283,7 @@ class Restic:
         url, output = self._access.url, bytearray()
         async with self._start(arguments, launcher) as restic:
             try:
-                async with asyncio.timeout(timeout_s):
+                async with concurrency.timeout(timeout_s):
                     restic.stdin.close()
                     while chunk := await restic.stdout.read(CHUNK_BYTES):
                         output += chunk

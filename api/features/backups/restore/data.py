@@ -13,6 +13,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.backups import restores
 from holdfast.api.features.backups.restores import RestoreReason
 from holdfast.api.objects import conditions
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -63,7 +64,7 @@ async def wait_for_data(
 
     errors: list[ApiError] = []
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(timeout_s) as timeout:
+        async with concurrency.timeout(timeout_s) as timeout:
             await calls.gather_results(follow(group, timeout) for group in by_namespace.values())
     if errors:
         raise errors[0]

@@ -36,6 +36,7 @@ from holdfast.api.features.backups.restore.plan import (
     RestorePlan,
     may_use_claims,
 )
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import Job
@@ -232,7 +233,7 @@ class RestoreRunner:
     async def _wait_for_job_controller(self, key: BulkKey) -> None:
         """Wait for the Job's first status, which would otherwise overwrite the restored one."""
         try:
-            async with asyncio.timeout(SUSPENSION_WAIT_S):
+            async with concurrency.timeout(SUSPENSION_WAIT_S):
                 async for _, job in object_watch.watch_objects(self._client, [key]):
                     if job is None or job.status.conditions or not job.spec.suspend:
                         return

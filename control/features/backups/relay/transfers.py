@@ -17,6 +17,7 @@ from holdfast.api.features.backups.restic.repository import Restic
 from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1.repository_relay_pb2 import RelayOrder, RelayOutput
 from holdfast.api.rpc.v1.volume_tasks_pb2 import RepositoryAccess, VolumeTask, VolumeTaskUpdate
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.control.sessions.volume_tasks import OnProgress, VolumeTaskCaller
@@ -53,7 +54,7 @@ class RelayedTransfers:
             return await self._attempt(node, task, on_progress)
         except ResticError as error:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(CANCEL_S):
+                async with concurrency.timeout(CANCEL_S):
                     await self._caller.cancel(node, task.id)
             raise error.to_api_error() from None
 
@@ -186,7 +187,7 @@ async def _stop(child: asyncio.subprocess.Process, feeding: asyncio.Task[None]) 
     try:
         await asyncio.gather(feeding, return_exceptions=True)  # It fails if the process has ended.
         with contextlib.suppress(TimeoutError, ConnectionError):
-            async with asyncio.timeout(process.STOP_S):
+            async with concurrency.timeout(process.STOP_S):
                 while await child.stdout.read(framing.FRAME_BYTES_MAX):
                     pass
                 await child.wait()

@@ -24,6 +24,7 @@ from holdfast.api.features.backups.restore.reading import OBJECTS_BYTES_MAX
 from holdfast.control.features.backups.archive import ArchiveSelection
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.timeslice import Slices
+from holdfast.system.process import concurrency
 from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
@@ -94,7 +95,7 @@ class ObjectStash:
         reading = self._term.repository(backup.spec.repository).read_objects(backup)
         objects, size_bytes = {}, 0
         try:
-            async with asyncio.timeout(READ_S), contextlib.aclosing(reading) as items:
+            async with concurrency.timeout(READ_S), contextlib.aclosing(reading) as items:
                 async for item in items:
                     await slices.pause()
                     if selection.includes(item):

@@ -31,7 +31,7 @@ from holdfast.control.features.gateway.certificates.orders import (
     digest,
 )
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.system.process import imports
+from holdfast.system.process import concurrency, imports
 from holdfast.system.process.concurrency import TaskSet, cancel_and_wait
 
 if TYPE_CHECKING:
@@ -162,7 +162,7 @@ class OrderFulfiller:
         timeout_s = ORDER_TIMEOUT_S + sum(s.propagation_timeout_s + s.settle_s for s in used)
         async with published:
             try:
-                async with asyncio.timeout(timeout_s):
+                async with concurrency.timeout(timeout_s):
                     return await in_daemon_thread(exchange)
             except TimeoutError:
                 raise OrderFailedError(f"The order took more than {timeout_s:g} s") from None

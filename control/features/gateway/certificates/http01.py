@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.gateways_pb2 import AcmeChallenge, RoutingItem
 from holdfast.control.features.gateway.certificates.orders import OrderFailedError
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -40,7 +40,7 @@ async def wait_served(
 ) -> None:
     """Wait until the gateways serve challenges that were put. Raises OrderFailedError."""
     try:
-        async with asyncio.timeout(timeout_s):
+        async with concurrency.timeout(timeout_s):
             await routing.wait_applied()
     except (TimeoutError, ApiError):
         message = f"A gateway did not apply the challenge within {timeout_s:g} s"

@@ -21,6 +21,7 @@ from holdfast.control.features.gateway.certificates.fulfillment import CONTROLLE
 from holdfast.control.features.gateway.certificates.renewal_info import POLL_S_MIN, RenewalAnswer
 from holdfast.control.registry.intents import Intent
 from holdfast.control.timeslice import Slices
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import wait_for_event
 from holdfast.system.process.side_work import log_failure
 
@@ -121,7 +122,7 @@ class RenewalPoller:
             return ask_renewal_info(issuer, ids, abandoned, self._clock)
 
         try:
-            async with asyncio.timeout(BATCH_TIMEOUT_S):
+            async with concurrency.timeout(BATCH_TIMEOUT_S):
                 return await in_daemon_thread(exchange)
         except TimeoutError:
             error = f"The issuer did not answer within {BATCH_TIMEOUT_S:g} s"

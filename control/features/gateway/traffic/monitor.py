@@ -27,6 +27,7 @@ from holdfast.control.features.gateway.traffic.series import REPORT_DELAY_S, SER
 from holdfast.control.features.tracing.exporter import SpanExporter, SpanSource
 from holdfast.control.sessions.request_metrics import WINDOW_S, RequestLoad, SeriesLabels
 from holdfast.control.taskgroup import run_together
+from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait
 
 if TYPE_CHECKING:
@@ -177,7 +178,7 @@ class TrafficMonitor:
         try:
             # InvalidStateError is raised once the call has ended.
             with contextlib.suppress(TimeoutError, asyncio.InvalidStateError):
-                async with asyncio.timeout(QUERY_TIMEOUT_S):
+                async with concurrency.timeout(QUERY_TIMEOUT_S):
                     async with stream.write_lock:
                         await stream.call.write(query)
                     return await stream.queries[query.id]

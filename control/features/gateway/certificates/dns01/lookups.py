@@ -25,6 +25,7 @@ from holdfast.control.features.gateway.certificates.dns01.solvers import (
     DnsSolver,
 )
 from holdfast.control.features.gateway.certificates.orders import OrderFailedError
+from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -66,7 +67,7 @@ class ZoneServers:
         """Return once every server that answers has the records, and at least one answers."""
         timeout_s, problem = self.solver.propagation_timeout_s, ""
         try:
-            async with asyncio.timeout(timeout_s):
+            async with concurrency.timeout(timeout_s):
                 while problem := await self._missing(records):  # noqa: ASYNC110
                     await asyncio.sleep(POLL_S)
         except TimeoutError:

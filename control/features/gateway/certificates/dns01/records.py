@@ -33,7 +33,7 @@ from holdfast.control.features.gateway.certificates.dns01.protocol import (
 from holdfast.control.features.gateway.certificates.orders import CertificateOrder, OrderFailedError
 from holdfast.control.library_process import start_module
 from holdfast.control.registry.intents import Intent, IntentVerb
-from holdfast.system.process import backoff, imports
+from holdfast.system.process import backoff, concurrency, imports
 from holdfast.system.process.concurrency import wait_for_event
 
 if TYPE_CHECKING:
@@ -189,7 +189,7 @@ async def change_zone(change: ZoneChange) -> ZoneChangeResult:
     try:
         if not child.stdin.is_closing():
             child.stdin.write(orjson.dumps(change) + b"\n")
-        async with asyncio.timeout(timeout_s):
+        async with concurrency.timeout(timeout_s):
             if answer := await child.stdout.readline():
                 return ZoneChangeResult(**orjson.loads(answer))
             return ZoneChangeResult(f"its process ended with the code {await child.wait()}")
