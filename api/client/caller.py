@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from types import TracebackType
 from typing import Any, Self
 
@@ -166,6 +166,41 @@ class Caller:
         `path` is "/package.Service/Method", and `read` parses the reply. `timeout_s` covers all
         attempts. Raises ApiError.
         """
+
+        def start(channel: GrpcChannel, left_s: float) -> Awaitable[Any]:
+            method = channel.unary_unary(path, decoding.serialize, read)
+            return method(request, left_s, self.metadata())
+
+        return await self._retrying(start, timeout_s)
+
+    async def stream_unary(
+        self,
+        path: str,
+        parts: Sequence[Message],
+        read: Callable[[bytes], Any],
+        *,
+        timeout_s: float = CALL_TIMEOUT_S,
+    ) -> Any:
+        """Like `unary`, but for a method whose request is a stream of parts."""
+
+        async def requests() -> AsyncIterator[Message]:
+            for part in parts:
+                yield part
+
+        async def start(channel: GrpcChannel, left_s: float) -> Any:
+            method = channel.stream_unary(path, decoding.serialize, read)
+            call = method(requests(), left_s, self.metadata())
+            try:
+                return await call
+            finally:
+                call.cancel()
+
+        return await self._retrying(start, timeout_s)
+
+    async def _retrying(
+        self, start: Callable[[GrpcChannel, float], Awaitable[Any]], timeout_s: float
+    ) -> Any:
+        """Return the reply of the first attempt that succeeds. `start` gets the time left."""
         clock = asyncio.get_running_loop().time
         policy = self._retry_policy(timeout_s)
         while True:
@@ -174,10 +209,9 @@ class Caller:
             left_s = max(0.001, policy.until - clock())
             channel = self._channels.channel()
             was_connected = channel.is_connected
-            method = channel.unary_unary(path, decoding.serialize, read)
             try:
                 with self.doubted():
-                    reply = await method(request, left_s, self.metadata())
+                    reply = await start(channel, left_s)
             except RpcError as error:
                 if was_connected and not grpc_status.has_status(error):
                     policy.record_loss(address)

@@ -126,7 +126,9 @@ class Preparation:
         self._authorize([("get", "secrets", name) for name in named])
         wanted = [*named, *records.basis_secrets(request, self._history)]
         secrets = surroundings.secrets_of(self._view, self._namespace, wanted)
-        observe, identity = surroundings.observer(self._view, self._release), self._identity()
+        known = surroundings.known_identity(self._view, self._release, self._history)
+        identity = surroundings.identity_of(request, known)
+        observe = surroundings.observer(self._view, self._release)
 
         def describe() -> Decision:
             basis, observed = records.load_basis(request, self._history, secrets), observe(identity)
@@ -137,21 +139,6 @@ class Preparation:
             return self._plan(basis, described, observed, None)
 
         return self._deferred(describe)
-
-    def _identity(self) -> ApplicationSpec:
-        """Return a spec with the application's layout and name. Raises ApiError."""
-        request = self._release.spec
-        entry = self._view.get(kinds.APPLICATIONS, self._namespace, request.application)
-        known = [entry.message.spec] if entry else [each.status.spec for each in self._history]
-        if not request.HasField("description"):
-            return known[-1] if known else request.description
-        wanted = request.description
-        for spec in known[-1:]:
-            if (spec.layout, spec.name) != (wanted.layout, wanted.name):
-                title = f"{spec.layout.lower()} {spec.name}"
-                message = f'spec.application: "{request.application}" is the {title}'
-                raise ApiError(Reason.CONFLICT, message)
-        return wanted
 
     def _plan(
         self,

@@ -1,4 +1,4 @@
-"""Adds the migration of applications, whose code is loaded only when it has work to do."""
+"""Adds the dry run of releases, and the migration, whose code is loaded only when it is needed."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.objects import old_releases
 from holdfast.applications.controller.migration import leftovers
+from holdfast.applications.controller.plan_service import PlanService
 from holdfast.applications.model.kinds import APPLICATIONS
 from holdfast.control.informer import subscribed
 from holdfast.control.store import formats
@@ -28,7 +29,8 @@ RETRY_FIRST_S, RETRY_MAX_S = 1.0, 300.0
 
 
 def register(manager: ControlManager) -> None:
-    """Migrate when format 13 begins, and whenever a namespace needs it after that."""
+    """Serve plans. Migrate when format 13 begins, and whenever a namespace needs it after that."""
+    manager.hooks.services.append(lambda rpc: [PlanService(manager.cache, rpc).handler()])
     manager.hooks.migrations[formats.APPLICATIONS] = partial(_migrate_all, manager)
     manager.hooks.leader_components["application-migration"] = partial(_lead, manager)
 

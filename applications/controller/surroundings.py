@@ -5,10 +5,11 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import classes
 from holdfast.api.objects.storage import claims, replicated
@@ -16,7 +17,11 @@ from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.applications.model import kinds, names, observation, records
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationSpec
+    from holdfast.api.applications.v1.applications_pb2 import (
+        ApplicationRelease,
+        ApplicationReleaseSpec,
+        ApplicationSpec,
+    )
     from holdfast.applications.model.observation import ObservedApplication
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
@@ -57,6 +62,30 @@ def observer(
         )
 
     return observe
+
+
+def known_identity(
+    view: ClusterView, release: ApplicationRelease, history: Sequence[ApplicationRelease]
+) -> ApplicationSpec | None:
+    """Return a spec with the layout and the name of a release's application, if that exists."""
+    entry = view.get(kinds.APPLICATIONS, release.metadata.namespace, release.spec.application)
+    if entry is not None:
+        return entry.message.spec
+    return history[-1].status.spec if history else None
+
+
+def identity_of(request: ApplicationReleaseSpec, known: ApplicationSpec | None) -> ApplicationSpec:
+    """Return a spec with the layout and the name that a request means. Raises ApiError."""
+    wanted = request.description
+    if known is None:
+        return wanted
+    if request.HasField("description") and (known.layout, known.name) != (
+        wanted.layout,
+        wanted.name,
+    ):
+        title = f"{known.layout.lower()} {known.name}"
+        raise ApiError(Reason.CONFLICT, f'spec.application: "{request.application}" is the {title}')
+    return known
 
 
 def policy_of(view: ClusterView, namespace: str) -> NamespacePolicy:

@@ -313,6 +313,12 @@ def value_secrets(
     return _split(data, VALUES_TYPE, application, namespace, f"{application}-values-{token}")
 
 
+def check_values_size(size_bytes: int) -> None:
+    """Raise ApiError if a request's serialized values are larger than the limit."""
+    if size_bytes > VALUES_BYTES_MAX:
+        raise _too_large(VALUES_BYTES_MAX, "values")
+
+
 def read_values(request: ApplicationReleaseSpec, secrets: SecretsByName) -> ApplicationValues:
     """Return the values that a request brings along. Raises ApiError."""
     if not request.valueSecrets:
@@ -395,9 +401,13 @@ def _compress(data: bytes, bytes_max: int, subject: str) -> bytes:
     window_bytes = min(max(len(data), 4 << 10), _WINDOW_BYTES_MAX)
     fast = [{"id": lzma.FILTER_LZMA2, "preset": 0, "dict_size": window_bytes}]
     if len(data) > bytes_max or len(data := lzma.compress(data, filters=fast)) > STORED_BYTES_MAX:
-        limits = f"{bytes_max >> 20} MiB, or {STORED_BYTES_MAX >> 20} MiB after compression"
-        raise ApiError(Reason.TOO_LARGE, f"the application's {subject} are larger than {limits}")
+        raise _too_large(bytes_max, subject)
     return data
+
+
+def _too_large(bytes_max: int, subject: str) -> ApiError:
+    limits = f"{bytes_max >> 20} MiB, or {STORED_BYTES_MAX >> 20} MiB after compression"
+    return ApiError(Reason.TOO_LARGE, f"the application's {subject} are larger than {limits}")
 
 
 def _decompress(data: bytes, bytes_max: int) -> bytes:

@@ -1,7 +1,7 @@
 """Find an application, read its releases and objects, and request a release.
 
 The leader carries a release out, so a client that disappears after `submit` changes nothing about
-its result. A control node runs this for the dashboard, so compression and planning use a thread.
+its result. A control node runs this for the dashboard, so compression uses a thread.
 Every function raises ApiError.
 """
 
@@ -45,13 +45,15 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Secret
     from holdfast.api.messages import UnknownObject
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
+    from holdfast.api.rpc.v1.applications_pb2 import ReleasePlanReply
     from holdfast.applications.model.observation import ObservedApplication
-    from holdfast.applications.planner.planner import ReleasePlan
 
 TRANSIENT = (Reason.UNAVAILABLE, Reason.TIMEOUT)
 """The errors of a read while the cluster elects a leader."""
 RETRY_S = 0.25
 """The pause before a watch that has ended begins again."""
+PLAN_S = 180.0
+"""How long a dry run may take, including its wait for those of others."""
 _NAMED_MAX = 10
 
 
@@ -189,18 +191,31 @@ class ApplicationClient:
         )
 
     async def preview(
-        self, request: ReleaseRequest, basis: records.ReleaseBasis, observed: ObservedApplication
-    ) -> ReleasePlan:
-        """Return the plan that a request would get, or raise the reasons to refuse it."""
-        from holdfast.applications.planner import planner
+        self,
+        request: ReleaseRequest,
+        *,
+        with_objects: bool = False,
+        ignores_data_restore: bool = False,
+    ) -> ReleasePlanReply:
+        """Return the plan that the leader would make of a request, or raise why it would refuse."""
+        from holdfast.api.rpc.v1.applications_pb2 import ReleasePlanReply, ReleasePlanRequest
+        from holdfast.applications.model.previews import SERVICE
 
-        release, values = self._release_of(request), request.values or ApplicationValues()
-        release.metadata.name = f"{self.object_name}-preview"
-        plan = await asyncio.to_thread(planner.preview, release, values, basis, observed)
-        new = await self._existing(each.key for each in plan.changes if each.before is None)
-        if taken := observation.observe(self.identity, self.namespace, new).others:
-            observed = replace(observed, others={**observed.others, **taken})
-            plan = await asyncio.to_thread(planner.preview, release, values, basis, observed)
+        values = (request.values or ApplicationValues()).SerializeToString()
+        records.check_values_size(len(values))
+        first = ReleasePlanRequest(
+            namespace=self.namespace,
+            spec=self._release_of(request).spec,
+            with_objects=with_objects,
+            ignore_data_restore=ignores_data_restore,
+        )
+        starts = range(0, len(values), records.PART_BYTES_MAX)
+        rest = (ReleasePlanRequest(values=values[i : i + starts.step]) for i in starts)
+        plan: ReleasePlanReply = await self.client.stream_unary(
+            f"/{SERVICE}/Plan", [first, *rest], ReleasePlanReply.FromString, timeout_s=PLAN_S
+        )
+        if plan.HasField("error"):
+            raise ApiError(Reason(plan.error.reason), plan.error.message)
         return plan
 
     async def check_changeable(self) -> None:

@@ -1,6 +1,6 @@
 """The interceptors around every gRPC method: decoding, authentication and error mapping.
 
-`unary`, `streaming_handler` and `bidirectional_handler` build the handlers of a service's methods.
+`unary` and the functions that end in `_handler` build the handlers of a service's methods.
 Requests arrive as bytes and are decoded here, so that a malformed one is reported like any other
 bad input. Every exception becomes an ApiError and then a gRPC status. `leader_only` wraps methods
 that only the leader may run, and `flow_controlled` those that are subject to flow control.
@@ -150,6 +150,25 @@ def bidirectional_handler(
         decode=request_decoder(message_type),
         encode=lambda message: message.SerializeToString(),
     )
+
+
+def client_streaming_handler(
+    name: str,
+    authenticate: Authenticate,
+    request_type: type[Message],
+    method: Callable[[AsyncIterator[Any], Identity], Awaitable[Message]],
+) -> MethodHandler:
+    """Return a handler for `method(requests, identity)`, whose request arrives in parts."""
+
+    async def handle(requests: AsyncIterator[Message], context: ServerCall) -> bytes:
+        try:
+            return (await method(requests, await authenticate(context))).SerializeToString()
+        except AbortError:
+            raise
+        except Exception as error:
+            await _abort(context, name, error)
+
+    return MethodHandler.stream_unary(handle, decode=request_decoder(request_type))
 
 
 async def _abort(context: ServerCall, name: str, error: Exception) -> NoReturn:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING
 
 import click
@@ -31,7 +31,7 @@ from holdfast.api.features.backups.restore.objects import (
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.applications.commands.releases import data_offers, following
-from holdfast.applications.model import objects, records
+from holdfast.applications.model import objects, previews, records
 from holdfast.applications.model.merge import Tree
 from holdfast.applications.model.requests import ReleaseRequest
 from holdfast.applications.operations import operations
@@ -44,7 +44,7 @@ from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.applications.model.changes import LiveTrees
-    from holdfast.applications.planner.planner import ReleasePlan
+    from holdfast.applications.model.records import ObjectChange
 
 POLL_S = 0.25
 _KEY = "journal"
@@ -82,9 +82,9 @@ class RestoreJournal:
 
 async def preview_undo(
     application: ApplicationClient, journal: RestoreJournal
-) -> tuple[ReleaseRequest, ReleasePlan]:
-    """Return the undo of a restore, and the plan that it would have as a plain undo."""
-    history, observed = await application.history(), await application.observe()
+) -> tuple[ReleaseRequest, list[ObjectChange]]:
+    """Return the undo of a restore, and the changes that it would make as a plain undo."""
+    history = await application.history()
     request = operations.undoing(
         history,
         journal.number,
@@ -92,9 +92,8 @@ async def preview_undo(
         allows_detach=journal.allows_detach,
         allows_host_removal=journal.allows_host_removal,
     )
-    basis = await application.basis(request.spec, history)
-    claimed = {key: each for key, each in observed.others.items() if key[0] != "Secret"}
-    return request, await application.preview(request, basis, replace(observed, others=claimed))
+    planned = await application.preview(request, with_objects=True, ignores_data_restore=True)
+    return request, previews.changes_of(planned)
 
 
 async def check_replaceable(
@@ -275,7 +274,7 @@ class DataRestore:
         await self._wait_for_none(unfinished, "finish")
         request, planned = await preview_undo(self._application, journal)
         # The release starts no pod, so what it would have started is recorded for later.
-        for change in planned.changes:
+        for change in planned:
             if change.after is not None:
                 self._held(change.after)
         await self._save()

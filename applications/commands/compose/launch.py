@@ -231,7 +231,7 @@ async def _carry_out(
     cluster: ApplicationClient, request: ReleaseRequest, before: ProjectSnapshot, options: UpOptions
 ) -> ReleaseOutcome:
     if options.grace_s is not None:
-        plan = await preparation.preview(cluster, request, await cluster.observe())
+        plan = await cluster.preview(request)
         changed = {each.name for each in plan.services if each.action != ServiceAction.UNCHANGED}
         leaving = [each for each in before.services if each.name in changed]
         await operations.set_grace_period(cluster, leaving, options.grace_s)

@@ -25,7 +25,7 @@ from holdfast.applications.commands.projects.containers import DockerState
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.projects.project_targets import ProjectUse
 from holdfast.applications.commands.releases import preparation, startup
-from holdfast.applications.model import descriptions, names, objects, records
+from holdfast.applications.model import descriptions, names, objects, previews, records
 from holdfast.applications.model.users import has_named_user
 from holdfast.cli import session
 from holdfast.cli.session import WarningPrinter
@@ -152,8 +152,8 @@ async def _preview(
         allowHostRemoval=True,
     )
     request = await preparation.prepare(cluster, source, options, warn)
-    plan = await preparation.preview(cluster, request, await cluster.observe())
-    spec, changes = plan.record.description.spec, {each.key: each for each in plan.changes}
+    plan = await cluster.preview(request, with_objects=True)
+    spec, changes = plan.description, {each.key: each for each in previews.changes_of(plan)}
     described = descriptions.service_of(spec, service.name)
     change = changes.get(descriptions.workload_of(spec, described))
     tree = (change and change.after) or objects.tree_of(service.workload.message)

@@ -14,7 +14,7 @@ from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import Reason
 from holdfast.applications.commands.releases import release_display, release_text
-from holdfast.applications.model import changes, objects
+from holdfast.applications.model import changes, objects, previews
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.cli import session
 from holdfast.cli.output import reports, write_results
@@ -41,37 +41,37 @@ async def show(
     application: ApplicationClient, request: ReleaseRequest, options: ChangeOptions
 ) -> None:
     """Print a request's plan. In the mode "server", the API server checks each of its changes."""
-    observed = await application.observe()
-    basis = await application.basis(request.spec, await application.history())
-    plan = await application.preview(request, basis, observed)
+    with_objects = options.dry_run == "server" or options.manifests is not None
+    plan = await application.preview(request, with_objects=with_objects)
+    planned = previews.changes_of(plan)
     for warning in plan.warnings:
         session.warn(warning)
     if options.dry_run == "server":
         await application.submit(request, dry_run=True)
-        await _try_writes(application, plan.changes, observed)
+        await _try_writes(application, planned, await application.observe())
     if options.manifests is not None:
         # Manifests can be edited and applied. The server's dry run shows the objects with edits.
         is_client = options.dry_run == "client"
         trees = (
             changes.manifest_of(each, application.namespace) if is_client else each.after
-            for each in plan.changes
+            for each in planned
             if each.after is not None
         )
         print_objects(application, trees, options)
         return
     release = ApplicationRelease(spec=request.spec)
     release.metadata.namespace, status = application.namespace, release.status
-    status.phase = ReleasePhase.UNCHANGED if plan.is_unchanged else PLANNED
+    status.phase = ReleasePhase.UNCHANGED if plan.unchanged else PLANNED
     status.services.extend(plan.services)
-    status.keptVariables.extend(plan.kept)
-    status.reusedVariables.extend(plan.reused)
-    status.stagedVariables.extend(plan.staged)
+    status.keptVariables.extend(plan.kept_variables)
+    status.reusedVariables.extend(plan.reused_variables)
+    status.stagedVariables.extend(plan.staged_variables)
     status.warnings.extend(plan.warnings)
     if options.as_json:
         reports.print_json(release_text.to_json(release, application.name))
         return
     click.echo(release_display.plan_text(release))
-    result = "nothing needs to change" if plan.is_unchanged else "nothing was changed"
+    result = "nothing needs to change" if plan.unchanged else "nothing was changed"
     click.echo(f"{result} (dry run)", err=True)
 
 

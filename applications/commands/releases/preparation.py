@@ -1,7 +1,7 @@
 """Turn a folder, an image or a Compose project into the request for a release.
 
-The description is planned here first, so that a mistake is refused before anything is built. The
-leader plans it again when its turn comes, and only that plan counts.
+The leader makes a dry run of the description first, so that a mistake is refused before anything is
+built. It plans the release again when its turn comes, and only that plan counts.
 """
 
 from __future__ import annotations
@@ -17,18 +17,19 @@ from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
 from holdfast.applications.commands.projects import commits
-from holdfast.applications.model import objects, privileges, records
+from holdfast.applications.model import objects, previews, privileges, records
 from holdfast.applications.model.service_workloads import template_of
 from holdfast.applications.operations import operations
 from holdfast.applications.planner import guards
 
 if TYPE_CHECKING:
+    from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
+    from holdfast.api.rpc.v1.applications_pb2 import ReleasePlanReply
     from holdfast.applications.commands.releases.release_flags import ChangeOptions
     from holdfast.applications.model.descriptions import Description
     from holdfast.applications.model.observation import ObservedApplication
     from holdfast.applications.model.requests import ReleaseRequest
     from holdfast.applications.operations.client import ApplicationClient
-    from holdfast.applications.planner.planner import ReleasePlan
 
 UNLIMITED_START_S = 86400
 """The time for the start of a pod that `--timeout 0` allows."""
@@ -39,8 +40,6 @@ class DeployedState(NamedTuple):
 
     previous: Description | None
     observed: ObservedApplication
-    plan: ReleasePlan | None = None
-    """The plan of the description with its earlier images, once it has been checked."""
 
 
 class ApplicationSource(Protocol):
@@ -84,7 +83,7 @@ async def prepare(
     """Check and build an application, and return the request to release it. Raises ApiError.
 
     With `is_offline`, as in `--dry-run=client`, it only reads from the cluster. If `is_harmless`
-    says that nothing is built or changed before the release, only the leader plans it.
+    says that nothing is built or changed before the release, there is no dry run.
     """
     if not is_offline:
         await application.check_deployable()
@@ -93,9 +92,9 @@ async def prepare(
     is_checked = is_harmless is None or not is_harmless(state)
     if is_checked:
         draft = operations.describing(source.describe(state)[0], options)
-        state = await _with_plan(application, draft, state)
-    if not is_offline:
-        await _check_pod_security(application, state)
+        checks_pods = state.observed.policy.is_confined and not is_offline
+        if plan := await _dry_run(application, draft, with_objects=checks_pods):
+            await _check_pod_security(application, plan, state.observed.policy)
     await source.build(state)
     commit = await commits.describe(source.directory) if source.directory else ""
     if is_checked:  # A build takes long enough for a colleague to release something.
@@ -106,27 +105,32 @@ async def prepare(
     return operations.describing(description, options, commit)
 
 
-async def _with_plan(
-    application: ApplicationClient, draft: ReleaseRequest, state: DeployedState
-) -> DeployedState:
+async def _dry_run(
+    application: ApplicationClient, draft: ReleaseRequest, *, with_objects: bool
+) -> ReleasePlanReply | None:
+    """Return the plan of a draft, or None if it depends on unfinished releases. Raises ApiError."""
     try:
-        return state._replace(plan=await preview(application, draft, state.observed))
+        return await application.preview(draft, with_objects=with_objects)
     except ApiError:
         # What the releases before this one leave behind may well make it right.
         if not any(map(records.is_busy, await application.releases())):
             raise
-    return state
+    return None
 
 
-async def _check_pod_security(application: ApplicationClient, state: DeployedState) -> None:
-    """Raise ApiError if the namespace forbids a pod. The leader would, but only after the build."""
-    if state.plan is None or not state.observed.policy.is_confined:
-        return
+async def _check_pod_security(
+    application: ApplicationClient, plan: ReleasePlanReply, policy: NamespacePolicy
+) -> None:
+    """Raise ApiError if the namespace forbids a pod among the plan's objects, if it has any.
+
+    The release would find that too, but only after the build.
+    """
     quiet = application.client.managed_by(application.client.manager)
-    quiet.warned, record, rejections = None, state.plan.record, {}
-    for change in state.plan.changes:
+    quiet.warned, rejections = None, {}
+    for planned in (each for each in plan.objects if each.HasField("service")):
+        change = previews.change_of(planned)
         before, after = change.before, change.after
-        if not (after and objects.has_pods(after) and change.key in record.objects):
+        if not (after and objects.has_pods(after)):
             continue
         if before and objects.template_of(before) == objects.template_of(after):
             continue
@@ -137,15 +141,7 @@ async def _check_pod_security(application: ApplicationClient, state: DeployedSta
             await quiet.create("pods", pod, application.namespace, dry_run=True)
         except ApiError as error:
             if privileges.POD_SECURITY in error.message:
-                rejections[record.objects[change.key].service] = error.message
+                rejections[planned.service] = error.message
     if rejections:
-        spec, policy = record.description.spec, state.observed.policy
-        raise guards.error_of(privileges.explain(spec, application.namespace, policy, rejections))
-
-
-async def preview(
-    application: ApplicationClient, request: ReleaseRequest, observed: ObservedApplication
-) -> ReleasePlan:
-    """Return the plan that a request would get now. Raises ApiError."""
-    basis = await application.basis(request.spec, await application.history())
-    return await application.preview(request, basis, observed)
+        problems = privileges.explain(plan.description, application.namespace, policy, rejections)
+        raise guards.error_of(problems)

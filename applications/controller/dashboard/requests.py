@@ -116,8 +116,7 @@ async def release(
     await (application.check_deployable if is_deploy else application.check_changeable)()
     await application.submit(request, dry_run=True)
     # The leader would refuse the same, but without the reason by which a form finds the field.
-    basis = await application.basis(request.spec, await application.history())
-    await application.preview(request, basis, await application.observe())
+    await application.preview(request)
     if find_problems is not None and viewer.may("create", INGRESSES, application.namespace):
         check_fields(**find_problems())
     submitted = await _await_writes(application, await application.submit(request), turn_s)
