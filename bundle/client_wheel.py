@@ -30,7 +30,6 @@ PATHS = (
     "holdfast/applications/compose",
     "holdfast/applications/model",
     "holdfast/applications/operations",
-    "holdfast/applications/planner",
     "holdfast/cli",
     "holdfast/runtime/__init__.py",
     "holdfast/runtime/_pid_namespaces.py",

@@ -28,9 +28,9 @@ from holdfast.applications.compiler.context import (
     OutputLimitError,
     PodDraft,
 )
-from holdfast.applications.compiler.facts import CompileFacts as CompileFacts
-from holdfast.applications.compiler.facts import ExistingClaim as ExistingClaim
 from holdfast.applications.model import descriptions, names, validation
+from holdfast.applications.model.facts import CompileFacts as CompileFacts
+from holdfast.applications.model.facts import ExistingClaim as ExistingClaim
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec

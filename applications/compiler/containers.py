@@ -20,9 +20,10 @@ from holdfast.api.objects.application_helpers import PRE_START
 from holdfast.api.objects.labels import ARCHITECTURE_LABEL
 from holdfast.api.values import names as name_rules
 from holdfast.applications.compiler import shell_lines
-from holdfast.applications.compiler.context import PodDraft, escape
+from holdfast.applications.compiler.context import PodDraft
 from holdfast.applications.compiler.volumes import BUSYBOX
 from holdfast.applications.model import descriptions, health_checks, names, templates
+from holdfast.applications.model.one_off import escape
 from holdfast.applications.model.users import has_named_user
 
 GRACE_S = 10

@@ -5,7 +5,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeVar
@@ -17,8 +16,8 @@ from holdfast.applications.model import descriptions, names
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
     from holdfast.api.messages import ApiObject
-    from holdfast.applications.compiler.facts import CompileFacts
     from holdfast.applications.model.descriptions import Description
+    from holdfast.applications.model.facts import CompileFacts
 
 OUTPUT_BYTES_MAX = 32 << 20
 """The limit on all objects together. A small description can use a large value many times."""
@@ -147,11 +146,6 @@ class PodDraft:
     def refuse(self, key: str, reason: str) -> None:
         """Record that a key of this service must change, and how."""
         self.compilation.refuse(f"{self.key}.{key}", reason)
-
-
-def escape(text: str) -> str:
-    """Return a text in which the node expands no `$(NAME)` and collapses no `$$`."""
-    return re.sub(r"\$(?=[$(])", "$$", text)
 
 
 def selecting(labels: Mapping[str, str]) -> LabelSelector:

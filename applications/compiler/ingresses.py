@@ -18,8 +18,7 @@ from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
 from holdfast.api.messages import copy_of
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.objects import first_request
-from holdfast.applications.compiler import networks
-from holdfast.applications.model import descriptions, names
+from holdfast.applications.model import descriptions, names, published_ports
 from holdfast.applications.model.descriptions import NO_ISSUER
 from holdfast.applications.model.http_ports import parse_port, usual_port
 
@@ -84,7 +83,7 @@ def _choose_port(pod: PodDraft) -> int:
     live, exposed = compilation.facts.ports.get(pod.container.name), service.resolvedImage.httpPort
     built = exposed if service.HasField("build") else 0
     if not compilation.is_site:
-        declared = usual_port(networks.tcp_ports(service))
+        declared = usual_port(published_ports.tcp_ports(service))
         return service.http.port or own or declared or built or live or exposed or DEFAULT_PORT
     port = service.http.port or live or own or exposed or DEFAULT_PORT
     if built not in (0, port) and not service.http.port:

@@ -46,11 +46,6 @@ def compile_network(pod: PodDraft) -> None:
         _isolate(pod)
 
 
-def tcp_ports(service: ApplicationService) -> list[int]:
-    """Return the TCP ports that a service lists."""
-    return [*dict.fromkeys(port.port for port in service.ports if port.protocol == "TCP")]
-
-
 def _name_service(pod: PodDraft, alias: str, selector: Mapping[str, str]) -> core.Service:
     """Return the Service of a name. Its address is stable unless one of its services objects."""
     # Compose resolves a container's name whether or not it is healthy.

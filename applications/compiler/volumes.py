@@ -16,16 +16,13 @@ from holdfast.api.objects import application_helpers, node_files
 from holdfast.api.objects.pods.volume_options import VolumeOptions
 from holdfast.api.objects.storage import colocation, replicated, size_limits
 from holdfast.api.values import quantity
-from holdfast.applications.compiler import placement
-from holdfast.applications.model import descriptions, names
-from holdfast.applications.model.descriptions import VolumeOrigin
+from holdfast.applications.model import descriptions, names, placement
+from holdfast.applications.model.descriptions import CLAIM_SIZE, VolumeOrigin
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationVolume, ServiceMount
     from holdfast.applications.compiler.context import Compilation, PodDraft
 
-CLAIM_SIZE = "1Gi"
-"""What a new volume requests if it names no size. A built-in one may hold more."""
 SHARED_SIZE = "10Gi"
 """That of a replicated one. It is enforced, but takes no space until it is written."""
 FILES_BYTES_MAX = 1 << 20

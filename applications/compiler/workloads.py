@@ -31,9 +31,9 @@ from holdfast.api.objects import (
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.api.values import times
-from holdfast.applications.compiler import networks, options
+from holdfast.applications.compiler import options
 from holdfast.applications.compiler.context import Compilation, PodDraft, selecting
-from holdfast.applications.model import descriptions, health_checks, names
+from holdfast.applications.model import descriptions, health_checks, names, published_ports
 from holdfast.applications.model.descriptions import (
     START_FIRST,
     STOP_FIRST,
@@ -174,7 +174,9 @@ def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> 
     spec.selector.matchLabels.update(pod.selector)
     spec.template.CopyFrom(template)
     _set_strategy(pod, spec.strategy, spec.template)
-    if ports := dict.fromkeys(port for m in members for port in networks.tcp_ports(m.service)):
+    if ports := dict.fromkeys(
+        port for m in members for port in published_ports.tcp_ports(m.service)
+    ):
         annotations[names.PORTS_ANNOTATION] = ",".join(map(str, ports))
     annotations.update(_rollback_annotations(members))
     for member in (each for each in members if each.service.HasField("maxRestarts")):

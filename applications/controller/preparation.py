@@ -26,9 +26,9 @@ from holdfast.applications.controller import (
 )
 from holdfast.applications.controller.release_writes import with_phase
 from holdfast.applications.controller.resolution import Resolver
-from holdfast.applications.model import descriptions, kinds, records
+from holdfast.applications.model import descriptions, kinds, records, refusals
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
-from holdfast.applications.planner import guards, planner, steps, transitions
+from holdfast.applications.planner import planner, steps, transitions
 from holdfast.control.controllers.reconcile import Decision, WriteAction
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.system.text import phrases
@@ -157,7 +157,7 @@ class Preparation:
     def _resolve(self, draft: _Draft) -> Decision:
         found = draft.resolver.advance(self._view, self._now)
         if found.errors:
-            raise guards.error_of(found.errors)
+            raise refusals.error_of(found.errors)
         if (images := found.images) is None:
             status = copy_of(self._release.status)
             release_writes.set_message(status, found.waiting)
@@ -166,7 +166,7 @@ class Preparation:
         observe = surroundings.observer(self._view, self._release)
 
         def conclude() -> Decision:
-            description = transitions.with_images(draft.described.description, images)
+            description = descriptions.with_images(draft.described.description, images)
             if description != draft.described.description:
                 described = draft.described._replace(description=description, unresolved=())
                 return self._plan(draft.basis, described, observe(description.spec), draft.resolver)

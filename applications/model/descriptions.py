@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -18,6 +18,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationSpec,
     ApplicationValues,
     ApplicationVolume,
+    ResolvedImage,
     ServiceHttp,
     ServiceMount,
     ServiceValues,
@@ -40,6 +41,8 @@ WEB = "web"
 DEFAULT_NETWORK = "default"
 GUEST_MODE = "service:"
 """The start of the `networkMode` of a guest, which runs in the pod of the service that it names."""
+CLAIM_SIZE = "1Gi"
+"""What a new volume requests if it names no size. A built-in one may hold more."""
 
 
 class Description(NamedTuple):
@@ -450,3 +453,23 @@ def _unset_in(template: str, references: Mapping[str, str]) -> list[str]:
 def _file_keys(service: ApplicationService) -> list[str]:
     keys = [file.key for mount in service.mounts for file in mount.files]
     return keys + [route.usersKey for route in service.routes if route.usersKey]
+
+
+def command_job(spec: ApplicationSpec, service: str, number: int) -> str:
+    """Return the name of the Job that runs a service's release command in a release."""
+    return names.object_name(container_name(spec, service), "release", str(number))
+
+
+def with_images(description: Description, images: Mapping[str, ResolvedImage]) -> Description:
+    """Return a description whose services have these resolved images."""
+    spec = copy_of(description.spec)
+    for service in spec.services:
+        if service.name in images:
+            service.resolvedImage.CopyFrom(images[service.name])
+    return description._replace(spec=spec)
+
+
+def adopt_volumes(spec: ApplicationSpec, source: ApplicationSpec, wanted: Iterable[str]) -> None:
+    """Add volumes of `source` to a copy of a spec, unless it has them."""
+    missing = {*wanted} - {volume.name for volume in spec.volumes}
+    spec.volumes.extend(volume for volume in source.volumes if volume.name in missing)

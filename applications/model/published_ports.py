@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.objects.port_grants import HostPortKey
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ServicePort
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ServicePort
     from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 
 
@@ -43,3 +43,8 @@ def text_of(port: ServicePort) -> str:
     address = f"[{port.hostIP}]" if ":" in port.hostIP else port.hostIP
     suffix = "" if port.protocol in ("", "TCP") else f"/{port.protocol.lower()}"
     return ":".join(filter(None, (address, str(port.hostPort), f"{port.port}{suffix}")))
+
+
+def tcp_ports(service: ApplicationService) -> list[int]:
+    """Return the TCP ports that a service lists."""
+    return [*dict.fromkeys(port.port for port in service.ports if port.protocol == "TCP")]

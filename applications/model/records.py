@@ -521,3 +521,12 @@ def _key_of(tree: Tree) -> ObjectName:
     if API_VERSIONS[tree["kind"]] != tree["apiVersion"]:
         raise ValueError("a release does not write this kind")
     return tree["kind"], tree["metadata"]["name"]
+
+
+class ServiceAction(StrEnum):
+    """The values of `ServiceChange.action`."""
+
+    ADDED = "Added"
+    CHANGED = "Changed"
+    REMOVED = "Removed"
+    UNCHANGED = "Unchanged"

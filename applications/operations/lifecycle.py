@@ -25,6 +25,7 @@ from holdfast.api.rollout import history
 from holdfast.applications.model import (
     descriptions,
     handovers,
+    image_volumes,
     inventory,
     names,
     objects,
@@ -36,7 +37,6 @@ from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.applications.model.service_workloads import has_ended
 from holdfast.applications.operations import container_restarts, operations, services, stand_ins
 from holdfast.applications.operations.removal import STOP_MARGIN_S, wait_until_gone
-from holdfast.applications.planner import image_volumes
 from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:

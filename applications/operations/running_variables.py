@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.objects import configuration
 from holdfast.api.objects.pods.sources import SECRETS
-from holdfast.applications.compiler import one_off
-from holdfast.applications.model import descriptions, names
+from holdfast.applications.model import descriptions, names, one_off
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Container, Secret

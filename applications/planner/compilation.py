@@ -21,7 +21,6 @@ from holdfast.applications.compiler import CompileFacts, compile_application
 from holdfast.applications.model import descriptions, objects, templates
 from holdfast.applications.model.names import CLAIM, WORKLOADS, ObjectName
 from holdfast.applications.model.records import RecordedObject, ReleaseRecord
-from holdfast.applications.planner import transitions
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService
@@ -126,7 +125,7 @@ def _with_resolutions(earlier: Description, description: Description) -> Descrip
         if (service.name, service.image) in resolved and not service.HasField("resolvedImage")
         if service.name not in pulled
     }
-    return transitions.with_images(earlier, images)
+    return descriptions.with_images(earlier, images)
 
 
 def _with_plain_words(earlier: Description, description: Description) -> Description:

@@ -10,13 +10,11 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.application_labels import PROJECTS, application_in
 from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
-from holdfast.applications.model import descriptions, handovers, names, objects, templates
+from holdfast.applications.model import descriptions, handovers, names, objects, renames, templates
 from holdfast.applications.model.observation import variables_key
 from holdfast.applications.model.records import ObjectChange, resource_of
-from holdfast.applications.planner import transitions
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
@@ -24,13 +22,6 @@ if TYPE_CHECKING:
     from holdfast.applications.model.descriptions import Description, UnsetReference
     from holdfast.applications.model.merge import Tree
     from holdfast.applications.model.observation import ObservedApplication
-
-
-def error_of(problems: Iterable[str]) -> ApiError:
-    """Return one error with all that must change."""
-    lines = [*dict.fromkeys(problems)]
-    heading = [f"{len(lines)} things must change first:"] if len(lines) > 1 else []
-    return ApiError(Reason.BAD_REQUEST, "\n  ".join([*heading, *lines]))
 
 
 def taken_names(
@@ -153,7 +144,7 @@ def blanked_values(
     both releases have compared their values with the cluster's, a default is what was meant.
     """
     spec = description.spec
-    renamed = transitions.predecessors(previous.spec, spec) if previous else {}
+    renamed = renames.predecessors(previous.spec, spec) if previous else {}
     known = {service.name for service in previous.spec.services} if previous else set()
     accepted = _empty_names(previous) if previous else set()
     is_meant = previous is not None and previous.values.compared and description.values.compared

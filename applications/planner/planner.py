@@ -25,9 +25,12 @@ from holdfast.applications.model import (
     descriptions,
     edited_hosts,
     handovers,
+    image_volumes,
     names,
     objects,
     records,
+    refusals,
+    renames,
     stops,
     stored_variables,
 )
@@ -48,7 +51,6 @@ from holdfast.applications.planner import (
     compilation,
     failures,
     guards,
-    image_volumes,
     orphans,
     restarts,
     rollbacks,
@@ -215,7 +217,7 @@ class _Planner:
         trees = {key: tree for key, tree in result.items() if tree is not None}
         replaced = {key for key in wanted if self._replaces_pods(wanted[key], wanted)}
         if problems := [*self._problems(wanted, trees, replaced, has_served=not is_first)]:
-            raise guards.error_of(problems)
+            raise refusals.error_of(problems)
         self._warnings += self._shadowed_variables(wanted, trees)
 
         # Until a first release has succeeded, each of its successors answers for all workloads.
@@ -257,7 +259,7 @@ class _Planner:
         sources = [each for each in (self._previous, self._basis.target) if each is not None]
         described = compilation.describe_objects(self._description, sources, facts)
         if errors := [*self._volumes.errors, *described.errors]:
-            raise guards.error_of(errors)
+            raise refusals.error_of(errors)
         if self._is_description:
             self._warnings += described.warnings
         for service in self._spec.services:
@@ -533,7 +535,7 @@ class _Planner:
         starting = [each for each in everything if each.key in replaced or not each.before]
         yield from guards.deleted_volumes(starting, self._observed)
         yield from stops.unmet_dependencies(self._starting(wanted, replaced), result, self._flags)
-        renamed = transitions.predecessors(self._running, self._spec)
+        renamed = renames.predecessors(self._running, self._spec)
         for name, paths in self._volumes.unsaved.items():
             former = descriptions.service_of(self._running, renamed.get(name, name))
             if (key := descriptions.workload_of(self._running, former)) in replaced:

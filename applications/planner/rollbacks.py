@@ -19,6 +19,7 @@ from holdfast.applications.model import (
     objects,
     overrides,
     records,
+    renames,
     stored_variables,
 )
 from holdfast.applications.model.changes import DescribedObject
@@ -60,7 +61,7 @@ def keepable_services(record: ReleaseRecord) -> frozenset[str]:
     if record.fallback is None:
         return frozenset()
     fallback, spec = record.fallback.description.spec, record.description.spec
-    renamed = transitions.predecessors(fallback, spec)
+    renamed = renames.predecessors(fallback, spec)
     earlier = {service.name: _process_of(service) for service in fallback.services}
     return frozenset(
         service.name
@@ -87,7 +88,7 @@ def kept_services(record: ReleaseRecord, ready: Collection[str]) -> list[str]:
     if record.fallback is None:
         return []
     fallback, spec = record.fallback.description.spec, record.description.spec
-    renamed = transitions.predecessors(fallback, spec)
+    renamed = renames.predecessors(fallback, spec)
     earlier = {service.name: _image_of(service) for service in fallback.services}
     served = {each.image for each in spec.services if each.HasField("http") or each.routes}
     returning = {

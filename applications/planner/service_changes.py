@@ -9,13 +9,16 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ServiceChange
 from holdfast.applications.model import changes, descriptions, names, objects, observation
-from holdfast.applications.model.records import ObjectChange, ReleaseRecord, StepPurpose
-from holdfast.applications.planner import steps
+from holdfast.applications.model.records import (
+    ObjectChange,
+    ReleaseRecord,
+    ServiceAction,
+    StepPurpose,
+)
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -46,15 +49,6 @@ _SETTINGS = {
 }
 """The fields of a service by the words for them."""
 _HTTP_SETTINGS = {"port": "port", "issuer": "issuer", "health path": "healthPath"}
-
-
-class ServiceAction(StrEnum):
-    """The values of `ServiceChange.action`."""
-
-    ADDED = "Added"
-    CHANGED = "Changed"
-    REMOVED = "Removed"
-    UNCHANGED = "Unchanged"
 
 
 def summarize(
@@ -155,7 +149,7 @@ class _PlannedServices:
 
     def _commands(self, service: ApplicationService) -> Iterator[str]:
         planned = () if self._plan.is_unchanged else self._plan.record.steps
-        job = "Job", steps.command_job(self._spec, service.name, self._plan.number)
+        job = "Job", descriptions.command_job(self._spec, service.name, self._plan.number)
         if any(each.purpose is StepPurpose.COMMAND and job in each.awaited for each in planned):
             yield f"runs its release command{' after a backup' if service.backup else ''}"
 

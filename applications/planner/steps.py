@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.applications.v1.applications_pb2 import ReleaseStep
 from holdfast.api.objects.release_marks import RELEASE
-from holdfast.applications.compiler import one_off
+from holdfast.applications.compiler import release_commands
 from holdfast.applications.model import (
     changes,
     descriptions,
@@ -23,6 +23,7 @@ from holdfast.applications.model import (
     overrides,
     stored_variables,
 )
+from holdfast.applications.model.descriptions import command_job
 from holdfast.applications.model.names import CLAIM, ObjectName
 from holdfast.applications.model.records import (
     ObjectChange,
@@ -129,11 +130,6 @@ def _marked_if_new(change: ObjectChange, release: str) -> ObjectChange:
     return change._replace(after=objects.annotated(change.after, {RELEASE: release}))
 
 
-def command_job(spec: ApplicationSpec, service: str, number: int) -> str:
-    """Return the name of the Job that runs a service's release command in a release."""
-    return names.object_name(descriptions.container_name(spec, service), "release", str(number))
-
-
 def _command_step(
     description: Description,
     service: ApplicationService,
@@ -150,7 +146,7 @@ def _command_step(
             created.append(pending[kind, source] | {"metadata": {"name": copy}})
     message = objects.message_of(objects.with_sources(workload, renames))
     created += map(
-        objects.tree_of, one_off.release_objects(description, service.name, message, name)
+        objects.tree_of, release_commands.release_objects(description, service.name, message, name)
     )
     return PlannedStep(
         StepPurpose.COMMAND,

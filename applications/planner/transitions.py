@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from google.protobuf.field_mask_pb2 import FieldMask
@@ -20,11 +20,10 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationSpec,
     ApplicationValues,
     ReleaseOptions,
-    ResolvedImage,
 )
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.messages import copy_of, remove_where
-from holdfast.api.values.names import STORED_IMAGES, image_repository
+from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.model import (
     descriptions,
     overrides,
@@ -34,8 +33,9 @@ from holdfast.applications.model import (
     value_updates,
     variable_uses,
 )
-from holdfast.applications.model.descriptions import Description, VolumeOrigin
+from holdfast.applications.model.descriptions import Description, VolumeOrigin, adopt_volumes
 from holdfast.applications.model.records import ReleaseBasis
+from holdfast.applications.model.renames import predecessors
 from holdfast.applications.planner.undo import undone
 
 if TYPE_CHECKING:
@@ -132,56 +132,6 @@ def known_services(request: ApplicationReleaseSpec) -> set[str]:
     """Return the services in the files of a description. All others are orphans."""
     described = (service.name for service in request.description.services)
     return {*described, *request.options.inactiveServices}
-
-
-def with_images(description: Description, images: Mapping[str, ResolvedImage]) -> Description:
-    """Return a description whose services have these resolved images."""
-    spec = copy_of(description.spec)
-    for service in spec.services:
-        if service.name in images:
-            service.resolvedImage.CopyFrom(images[service.name])
-    return description._replace(spec=spec)
-
-
-def predecessors(previous: ApplicationSpec, spec: ApplicationSpec) -> dict[str, str]:
-    """Return the former name of each service that was renamed.
-
-    A new service succeeds one that has left, if no other has its code, command or volumes.
-    """
-    old = {service.name: service for service in previous.services}
-    new = {service.name: service for service in spec.services}
-    scores = {
-        name: {
-            other: _likeness(previous, old[other], spec, new[name])
-            for other in old.keys() - new.keys()
-        }
-        for name in sorted(new.keys() - old.keys())
-    }
-    found: dict[str, str] = {}
-    # The closest likeness chooses first, so that a new service does not take another's place.
-    while scores:
-        name = max(scores, key=lambda name: max(scores[name].values(), default=0))
-        likeness = scores.pop(name)
-        best = [other for other in likeness if likeness[other] == max(likeness.values()) > 0]
-        if len(best) == 1:
-            found[name] = best[0]
-            for others in scores.values():
-                del others[best[0]]
-    return found
-
-
-def _likeness(
-    previous: ApplicationSpec,
-    old: ApplicationService,
-    spec: ApplicationSpec,
-    new: ApplicationService,
-) -> int:
-    same_code = overrides.code_of(previous, old) == overrides.code_of(spec, new)
-    same_program = same_code or image_repository(old.image) == image_repository(new.image)
-    same_data = bool(overrides.written_volumes(old) & overrides.written_volumes(new))
-    same_hosts = bool({*old.http.hosts} & {*new.http.hosts})
-    same_command = same_program and old.command == new.command
-    return same_program + same_command + same_data + 2 * same_hosts
 
 
 def _described(
@@ -347,12 +297,6 @@ def adopt(description: Description, source: Description, service: ApplicationSer
     adopt_volumes(description.spec, source.spec, (mount.volume for mount in service.mounts))
     missing = {*service.networks} - {network.name for network in description.spec.networks}
     description.spec.networks.extend(each for each in source.spec.networks if each.name in missing)
-
-
-def adopt_volumes(spec: ApplicationSpec, source: ApplicationSpec, wanted: Iterable[str]) -> None:
-    """Add volumes of `source` to a copy of a spec, unless it has them."""
-    missing = {*wanted} - {volume.name for volume in spec.volumes}
-    spec.volumes.extend(volume for volume in source.volumes if volume.name in missing)
 
 
 def _canonical(description: Description) -> Description:

@@ -10,8 +10,8 @@ from holdfast.api.applications.v1.applications_pb2 import ApplicationValues, Ser
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import stable_addresses
 from holdfast.api.objects.first_request import FIRST_REQUEST
-from holdfast.applications.compiler import CompileFacts, one_off
-from holdfast.applications.model import descriptions, names, shared_pods
+from holdfast.applications.compiler import CompileFacts
+from holdfast.applications.model import descriptions, names, one_off, shared_pods
 from tests.applications.compose import compiling, corpus
 
 SERVED = {"x-holdfast": {"hosts": ["a.test", "b.test"], "redirects": ["www.a.test"]}}

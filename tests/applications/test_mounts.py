@@ -8,8 +8,7 @@ from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.storage import size_limits
 from holdfast.api.rpc.v1.image_pulls_pb2 import PulledImage
 from holdfast.applications.compose.description import DescribeOptions
-from holdfast.applications.model import objects
-from holdfast.applications.planner import image_volumes
+from holdfast.applications.model import image_volumes, objects
 from tests.applications.compose import compiling
 from tests.support import releases
 from tests.support.releases import Shop

@@ -4,7 +4,7 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import conditions
-from holdfast.applications.compiler import one_off
+from holdfast.applications.model import one_off
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.applications.compose import compiling
 from tests.support.releases import Shop, describe, services

@@ -18,9 +18,8 @@ from holdfast.applications.compose.description import (
     describe_site,
 )
 from holdfast.applications.compose.promoted_images import ImageSubstitution
-from holdfast.applications.model import build_arguments, descriptions, promoted_files
+from holdfast.applications.model import build_arguments, descriptions, promoted_files, promotion
 from holdfast.applications.model.records import ReleasePhase
-from holdfast.applications.planner import promotion, transitions
 from tests.applications.compose import compiling, corpus
 from tests.support.releases import Shop, describe, services
 
@@ -29,7 +28,7 @@ WEB = {"web": {"image": "app:1", "restart": "always", "pull_policy": "always"}}
 
 
 def staged(description, **resolved):
-    return transitions.with_images(description, {"web": ResolvedImage(**resolved)})
+    return descriptions.with_images(description, {"web": ResolvedImage(**resolved)})
 
 
 def images_of(description):
@@ -123,7 +122,7 @@ def settle(new, running, source=None, held=None, arguments=None, **choices):
 
 
 def with_database(description, digest):
-    return transitions.with_images(description, {"db": ResolvedImage(digest=digest)})
+    return descriptions.with_images(description, {"db": ResolvedImage(digest=digest)})
 
 
 def test_a_service_with_data_gets_another_version_only_on_request():

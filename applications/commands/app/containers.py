@@ -11,8 +11,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.applications.commands.app import process_flags
 from holdfast.applications.commands.app.selection import entering_application
 from holdfast.applications.commands.projects import completers
-from holdfast.applications.compiler import networks, one_off
-from holdfast.applications.model import descriptions, published_ports
+from holdfast.applications.model import descriptions, one_off, published_ports
 from holdfast.applications.operations import services
 from holdfast.cli.commands import port_forward
 from holdfast.cli.commands.exec import run_in_pod
@@ -182,7 +181,9 @@ async def _declared_ports(
     for each in spec.services:
         if descriptions.container_name(spec, each.name) == service.container.name:
             local = {p.port: p.hostPort for p in each.ports if published_ports.is_forwardable(p)}
-            numbers = [*numbers, *local] or networks.tcp_ports(each) or [*each.resolvedImage.ports]
+            numbers = (
+                [*numbers, *local] or published_ports.tcp_ports(each) or [*each.resolvedImage.ports]
+            )
     if not numbers:
         example = f"holdfast app forward {service.name} 8080 {application.flags}"
         raise ApiError(

@@ -17,9 +17,8 @@ from holdfast.api.core.v1.core_pb2 import Container, Pod, PodTemplateSpec, Secre
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.messages import remove_where
 from holdfast.applications.commands.app import process_flags
-from holdfast.applications.compiler import one_off
-from holdfast.applications.compiler.context import escape
-from holdfast.applications.model import names, objects
+from holdfast.applications.model import names, objects, one_off
+from holdfast.applications.model.one_off import escape
 from holdfast.applications.operations.client import follow_list
 from holdfast.cli import interrupts
 from holdfast.system.process import concurrency

@@ -86,7 +86,7 @@ def promote(
     edit in both.
     """
     from holdfast.applications.commands.app import promote_sources
-    from holdfast.applications.planner.promotion import PromotionChoices
+    from holdfast.applications.model.promotion import PromotionChoices
 
     if both := sorted({*upgraded} & {*kept}):
         raise click.UsageError(f"{both[0]} cannot have both --upgrade and --keep-image")

@@ -24,13 +24,12 @@ from holdfast.applications.compose import environments, procfiles
 from holdfast.applications.compose.description import SiteFlags, describe_site
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.compose.promoted_images import ImageSubstitution
-from holdfast.applications.model import descriptions, promoted_files, records
+from holdfast.applications.model import descriptions, promoted_files, promotion, records
+from holdfast.applications.model.promotion import PromotionChoices, PromotionSides
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.applications.model.templates import Interpolator
 from holdfast.applications.operations import client as applications
 from holdfast.applications.operations import operations, variables
-from holdfast.applications.planner import promotion
-from holdfast.applications.planner.promotion import PromotionChoices, PromotionSides
 from holdfast.cli.features.images import copies
 from holdfast.cli.progress import StatusLine
 from holdfast.system.process import concurrency

@@ -15,8 +15,7 @@ from holdfast.applications.commands.app.selection import (
 )
 from holdfast.applications.commands.projects import completers
 from holdfast.applications.commands.releases import following
-from holdfast.applications.compiler import one_off
-from holdfast.applications.model import names
+from holdfast.applications.model import names, one_off
 from holdfast.applications.operations import operations
 from holdfast.applications.operations.client import ApplicationClient
 from holdfast.cli import waits

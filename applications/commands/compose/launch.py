@@ -29,11 +29,11 @@ from holdfast.applications.commands.releases.release_flags import ChangeOptions
 from holdfast.applications.compose import loader
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.model import names, overrides
+from holdfast.applications.model.records import ServiceAction
 from holdfast.applications.operations import client as applications
 from holdfast.applications.operations import lifecycle as operations
 from holdfast.applications.operations import removal
 from holdfast.applications.operations.lifecycle import LifecycleOptions
-from holdfast.applications.planner.service_changes import ServiceAction
 from holdfast.cli import confirmation
 from holdfast.cli.apply import waiting
 from holdfast.cli.progress import StatusLine

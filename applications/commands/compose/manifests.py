@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import codec, kinds
 from holdfast.api.objects import dns_service
-from holdfast.applications.compiler import CompileFacts, compile_application, placement
+from holdfast.applications.compiler import CompileFacts, compile_application
 from holdfast.applications.compose.description import DescribeOptions, describe_project
 from holdfast.applications.compose.errors import invalid_keys
-from holdfast.applications.model import names, templates
+from holdfast.applications.model import names, placement, templates
 from holdfast.applications.model.service_workloads import ServiceWorkload, template_of
 
 if TYPE_CHECKING:

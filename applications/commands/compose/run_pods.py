@@ -16,11 +16,10 @@ from holdfast.api.objects.storage import claims, size_limits
 from holdfast.api.rpc.v1.sessions_pb2 import LogsRequest
 from holdfast.applications.commands.images import progress
 from holdfast.applications.commands.releases import startup
-from holdfast.applications.compiler import one_off
-from holdfast.applications.compiler.volumes import CLAIM_SIZE
 from holdfast.applications.compose import short_forms
 from holdfast.applications.compose.errors import located
-from holdfast.applications.model import names
+from holdfast.applications.model import names, one_off
+from holdfast.applications.model.descriptions import CLAIM_SIZE
 from holdfast.applications.model.service_workloads import template_of
 from holdfast.cli import interactive, streams
 from holdfast.system.files import accounts

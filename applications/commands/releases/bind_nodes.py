@@ -16,10 +16,9 @@ from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import Reason, tolerating
 from holdfast.applications.commands.projects import status
 from holdfast.applications.commands.projects.project_lookup import POLL_S, pods_of
-from holdfast.applications.compiler import placement
-from holdfast.applications.compiler.placement import ServiceGroup
 from holdfast.applications.compose.errors import invalid
-from holdfast.applications.model import names
+from holdfast.applications.model import names, placement
+from holdfast.applications.model.placement import ServiceGroup
 from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:

@@ -28,10 +28,9 @@ from holdfast.applications.commands.releases.release_display import (
 )
 from holdfast.applications.model import descriptions, records
 from holdfast.applications.model.descriptions import ServiceMode
-from holdfast.applications.model.records import FAILING, ReleasePhase, StepPurpose
+from holdfast.applications.model.records import FAILING, ReleasePhase, ServiceAction, StepPurpose
 from holdfast.applications.operations import operations
 from holdfast.applications.operations.client import TRANSIENT
-from holdfast.applications.planner.service_changes import ServiceAction
 from holdfast.cli.apply import waiting
 from holdfast.cli.apply.waiting import AwaitedObject
 from holdfast.cli.failures import print_error

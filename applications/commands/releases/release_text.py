@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.model import descriptions, names, records
+from holdfast.applications.model.records import ServiceAction
 from holdfast.applications.operations import operations
-from holdfast.applications.planner import steps
-from holdfast.applications.planner.service_changes import ServiceAction
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -101,7 +100,9 @@ def services_in(spec: ApplicationSpec, workload: ObjectName) -> list[Application
 def command_service(release: ApplicationRelease, job: str) -> ApplicationService | None:
     """Return the service whose release command a Job runs."""
     spec, number = release.status.spec, release.status.number
-    found = (each for each in spec.services if steps.command_job(spec, each.name, number) == job)
+    found = (
+        each for each in spec.services if descriptions.command_job(spec, each.name, number) == job
+    )
     return next(found, None)
 
 

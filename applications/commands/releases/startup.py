@@ -22,7 +22,6 @@ from holdfast.applications.commands.projects import value_flags
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.releases import host_paths
 from holdfast.applications.commands.releases.bind_nodes import BindNodes
-from holdfast.applications.compiler import placement
 from holdfast.applications.compose import extension, secret_files
 from holdfast.applications.compose.description import (
     DescribeOptions,
@@ -33,8 +32,8 @@ from holdfast.applications.compose.errors import invalid, located
 from holdfast.applications.compose.projects import ComposeProject
 from holdfast.applications.compose.reading import HostFlags
 from holdfast.applications.compose.value_rule import Disagreement, ValueAnswer
-from holdfast.applications.model import names
-from holdfast.applications.planner import compilation
+from holdfast.applications.model import names, placement
+from holdfast.applications.model.facts import CompileFacts
 from holdfast.cli.features.backups import team_backups
 
 if TYPE_CHECKING:
@@ -100,7 +99,7 @@ class ProjectSource:
         description = self._images.with_arguments(description, state.previous)
         if self.left_out:
             whole = self._with_left_out(description.spec, state)
-            groups = placement.find_groups(whole, compilation.facts_of(state.observed, None))
+            groups = placement.find_groups(whole, _facts_of(state))
             peers = {name: g.claims for g in groups if len(g.services) > 1 for name in g.claims}
             for volume in description.spec.volumes:
                 volume.colocateWith.extend(sorted(peers.get(volume.name, ())))
@@ -216,7 +215,7 @@ class ProjectSource:
         """Return the nodes of the services that bind mounts tie to some."""
         described = {service.name for service in spec.services}
         spec = self._with_left_out(spec, state)
-        groups = placement.find_groups(spec, compilation.facts_of(state.observed, None))
+        groups = placement.find_groups(spec, _facts_of(state))
         requested, is_one_machine = (
             self._options.bind_nodes,
             self._options.bind_mounts != "copy" and self._is_one_machine(),
@@ -271,6 +270,11 @@ async def open_project(
         application, project, options, nodes, {} if options.is_deploy else prepared
     )
     return ProjectSource(application, project, selected, options, nodes, images, warn)
+
+
+def _facts_of(state: DeployedState) -> CompileFacts:
+    observed = state.observed
+    return CompileFacts(observed.namespace, has_pool=observed.has_pool).with_live(observed.own)
 
 
 def _running(state: DeployedState) -> ApplicationSpec:

@@ -11,10 +11,9 @@ import shlex
 from collections.abc import Sequence
 
 from holdfast.api.batch.v1.batch_pb2 import Job, JobSpec
-from holdfast.applications.compiler import one_off
 from holdfast.applications.compose import short_forms
 from holdfast.applications.controller.dashboard import requests
-from holdfast.applications.model import descriptions, names
+from holdfast.applications.model import descriptions, names, one_off
 from holdfast.applications.model.service_workloads import ServiceWorkload
 from holdfast.applications.operations import operations
 from holdfast.control.dashboard.fields import JsonFields

@@ -15,10 +15,9 @@ from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.gateway import exposure
 from holdfast.api.objects import completion, owners, readiness
 from holdfast.api.values import names
-from holdfast.applications.compiler import one_off
 from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.applications.controller.dashboard import requests
-from holdfast.applications.model import descriptions, overrides, records
+from holdfast.applications.model import descriptions, one_off, overrides, records
 from holdfast.applications.model.names import CLAIM, WORKLOADS
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.applications.model.service_workloads import http_port, template_of

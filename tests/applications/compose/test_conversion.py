@@ -11,9 +11,9 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.applications.commands.images import builds
-from holdfast.applications.compiler import ExistingClaim, context
+from holdfast.applications.compiler import ExistingClaim
 from holdfast.applications.compose.description import DescribeOptions
-from holdfast.applications.model import names
+from holdfast.applications.model import names, one_off
 from holdfast.node.specs import environment
 from holdfast.runtime.images import builtin
 from tests.applications.compose import compiling, corpus
@@ -46,7 +46,7 @@ def test_the_tools_image_is_built_in() -> None:
 
 @pytest.mark.parametrize("text", ["$(A)", "$$(A)", "$$", "$$$", "a$b$", "$($(A))"])
 def test_the_node_expands_an_escaped_value_to_itself(text: str) -> None:
-    assert environment.expand(context.escape(text), lambda _name: "expanded") == text
+    assert environment.expand(one_off.escape(text), lambda _name: "expanded") == text
 
 
 def test_each_condition_becomes_a_dependency(runtime: Compiled) -> None:

@@ -3,7 +3,8 @@
 import json
 import subprocess
 
-from holdfast.applications.compiler import CompileFacts, compile_application, one_off
+from holdfast.applications.compiler import CompileFacts, compile_application
+from holdfast.applications.model import one_off
 from tests.applications.compose import compiling
 
 

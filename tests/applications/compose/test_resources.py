@@ -6,7 +6,8 @@ from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.pods import runtime_options
-from holdfast.applications.compiler import CompileFacts, one_off, placement
+from holdfast.applications.compiler import CompileFacts
+from holdfast.applications.model import one_off, placement
 from holdfast.node.specs import options
 from holdfast.runtime.specs import ContainerMount, ContainerSpec
 from tests.applications.compose import compiling

@@ -63,7 +63,7 @@ MUTANTS = (
     ReleaseMutant(
         "an image's VOLUME gets no volume",
         "data is gone",
-        Edit(f"{_PLANNER}/image_volumes.py", "return not is_disposable and ", "return False and "),
+        Edit(f"{_MODEL}/image_volumes.py", "return not is_disposable and ", "return False and "),
     ),
     ReleaseMutant(
         "releases do not keep their images",

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import random
 import subprocess
 
 import pytest
@@ -120,3 +121,16 @@ def test_a_site_knows_its_folder_in_every_clone_but_not_a_namesake(tmp_path):
     for clone in ("full", "shallow"):
         found = site_folders.inspect(tmp_path / clone / "web")
         assert found.is_recorded_as(recorded) and found.record(recorded) == recorded
+
+
+def test_a_dry_run_takes_more_values_than_one_message_holds(team, files):
+    names = [f"s{number}" for number in range(30)]
+    for name in names:
+        (files / name).write_bytes(random.Random(name).randbytes(150 << 10))
+    project = {
+        "name": "shop",
+        "services": {name: WEB | {"secrets": [name]} for name in names},
+        "secrets": {name: {"file": name} for name in names},
+    }
+    (files / "compose.yaml").write_text(json.dumps(project))
+    assert team.run("deploy", "--dry-run").count("new service") == len(names)

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.values.names import STORED_IMAGES, image_name, image_repository
-from holdfast.applications.model import build_arguments, descriptions, overrides
+from holdfast.applications.model import build_arguments, descriptions, overrides, refusals, renames
 from holdfast.applications.model.descriptions import Description
 from holdfast.applications.model.promoted_files import deployed_files
-from holdfast.applications.planner import guards, transitions
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -67,7 +66,7 @@ def with_digests(description: Description, source: Description) -> Description:
         for service in description.spec.services
         if service.image in by_image
     }
-    return transitions.with_images(description, images)
+    return descriptions.with_images(description, images)
 
 
 def with_code(
@@ -127,7 +126,7 @@ def settled(
     result, warnings, problems = overrides.editable(description), list[str](), list[str]()
     running = sides.running.spec if sides.running else ApplicationSpec()
     renamed, earlier = (
-        transitions.predecessors(running, result.spec),
+        renames.predecessors(running, result.spec),
         {each.name: each for each in running.services},
     )
     before = {s.name: earlier.get(renamed.get(s.name, s.name)) for s in result.spec.services}
@@ -158,7 +157,7 @@ def settled(
         _take_image(service, old)
     problems += _other_arguments(result, before, sides, choices, arguments)
     if problems:
-        raise guards.error_of(problems)
+        raise refusals.error_of(problems)
     theirs = build_arguments.by_image(sides.source)
     return build_arguments.recorded(result, sides.running, theirs), warnings
 

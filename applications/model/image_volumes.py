@@ -17,9 +17,8 @@ from holdfast.api.applications.v1.applications_pb2 import (
 )
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import image_volumes
-from holdfast.applications.model import descriptions, names, objects
+from holdfast.applications.model import descriptions, names, objects, renames
 from holdfast.applications.model.descriptions import SITE, VolumeOrigin
-from holdfast.applications.planner import transitions
 
 if TYPE_CHECKING:
     from holdfast.applications.model.changes import LiveTrees
@@ -47,7 +46,7 @@ def assign(
     spec, warnings, errors = copy_of(described), list[str](), list[str]()
     unsaved: dict[str, list[str]] = {}
     earlier = {service.name: service for service in previous.services}
-    renamed = transitions.predecessors(previous, spec)
+    renamed = renames.predecessors(previous, spec)
     for service in _sources_first(spec):
         errors += _inherit(spec, service)
         if not descriptions.is_lasting(service):
@@ -58,7 +57,7 @@ def assign(
             is_wanted = mount.path in declared or not allows_detach
             if is_wanted and mount.path not in _mounted(service):
                 service.mounts.append(mount)
-                transitions.adopt_volumes(spec, previous, [mount.volume])
+                descriptions.adopt_volumes(spec, previous, [mount.volume])
         workload = live.get(descriptions.workload_of(previous, old)) if old.name else None
         edited = {
             mount["mountPath"].rstrip("/")

@@ -8,11 +8,10 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
-from holdfast.api.batch.v1.batch_pb2 import Job, JobSpec
-from holdfast.api.core.v1.core_pb2 import Container, PodTemplateSpec, Secret
+from holdfast.api.core.v1.core_pb2 import Container, PodTemplateSpec
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.api.objects import application_helpers, completion
@@ -20,18 +19,11 @@ from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.api.objects.kept_pods import CONFIG_HASH
 from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.replica_settings import RUN_ONCE
-from holdfast.applications.compiler.containers import SecretWords
-from holdfast.applications.compiler.context import escape
-from holdfast.applications.model import descriptions, names
+from holdfast.applications.model import names
 from holdfast.applications.model.service_workloads import ServiceWorkload, template_of
-
-if TYPE_CHECKING:
-    from holdfast.applications.model.descriptions import Description
 
 SHELL = ("/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec sh")
 """The command of a one-off pod for which the user has named none."""
-COMMAND_S_MAX = 3600
-"""How long a release command may run."""
 
 
 def main_container(workload: ServiceWorkload, name: str = "") -> Container:
@@ -78,28 +70,6 @@ def template_for(
     return template
 
 
-def release_objects(
-    description: Description, service: str, workload: ServiceWorkload, name: str
-) -> list[Secret | Job]:
-    """Return the Job of a service's release command, after the Secret that it needs, if any.
-
-    Both have only `name` as their metadata. Raises ApiError unless the description compiles.
-    """
-    template = template_for(workload, ())
-    container = template.spec.containers[0]
-    words = SecretWords(container, name, "HOLDFAST_RELEASE_WORD_")
-    written = descriptions.service_of(description.spec, service).releaseCommand
-    texts = descriptions.commands_of(description, service)[-1]
-    if description.spec.layout == descriptions.SITE and not container.command:
-        variables = descriptions.variables_of(description, service)
-        container.args[:] = words.process_arguments(written, texts, variables)
-    else:
-        container.args[:] = words.arguments(written, texts)
-    spec = JobSpec(backoffLimit=0, activeDeadlineSeconds=COMMAND_S_MAX, template=template)
-    job = Job(metadata=ObjectMeta(name=name), spec=spec)
-    return [Secret(metadata=job.metadata, data=words.data), job] if words.data else [job]
-
-
 def _copy_metadata(source: ObjectMeta, target: ObjectMeta) -> None:
     for key, value in source.labels.items():
         if key == names.SERVICE_LABEL:
@@ -109,3 +79,8 @@ def _copy_metadata(source: ObjectMeta, target: ObjectMeta) -> None:
     for key, value in source.annotations.items():
         if key not in (FIRST_REQUEST, completion.MAY_COMPLETE, RUN_ONCE, CONFIG_HASH):
             target.annotations[key] = value
+
+
+def escape(text: str) -> str:
+    """Return a text in which the node expands no `$(NAME)` and collapses no `$$`."""
+    return re.sub(r"\$(?=[$(])", "$$", text)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
         ApplicationSpec,
         ApplicationVolume,
     )
-    from holdfast.applications.compiler.facts import CompileFacts
+    from holdfast.applications.model.facts import CompileFacts
 
 _SYSTEM_PATH = re.compile(
     r"/(etc/(localtime|timezone|ssl/certs)|usr/share/zoneinfo|(usr/)?lib/modules"
