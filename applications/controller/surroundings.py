@@ -18,6 +18,7 @@ from holdfast.applications.model import kinds, names, observation, records
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
+        Application,
         ApplicationRelease,
         ApplicationReleaseSpec,
         ApplicationSpec,
@@ -70,7 +71,8 @@ def known_identity(
     """Return a spec with the layout and the name of a release's application, if that exists."""
     entry = view.get(kinds.APPLICATIONS, release.metadata.namespace, release.spec.application)
     if entry is not None:
-        return entry.message.spec
+        application: Application = entry.message
+        return application.spec
     return history[-1].status.spec if history else None
 
 
