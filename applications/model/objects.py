@@ -6,6 +6,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import base64
+import copy
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -138,6 +139,14 @@ def annotated(tree: Tree, annotations: Mapping[str, str | None]) -> Tree:
     merged = {k: v for k, v in {**annotations_of(tree), **annotations}.items() if v is not None}
     metadata = {key: value for key, value in tree["metadata"].items() if key != "annotations"}
     return tree | {"metadata": metadata | ({"annotations": merged} if merged else {})}
+
+
+def with_pod_annotation(workload: Tree, key: str, value: str) -> Tree:
+    """Return a copy of a workload whose pod template has this annotation."""
+    workload = copy.deepcopy(workload)
+    metadata = template_of(workload).setdefault("metadata", {})
+    metadata.setdefault("annotations", {})[key] = value
+    return workload
 
 
 def without_bookkeeping(tree: Tree) -> Tree:
