@@ -34,7 +34,7 @@ class SecretWords:
     """Collects the texts that a container gets from a Secret, as variables."""
 
     def __init__(self, container: core.Container, secret: str, prefix: str) -> None:
-        """The words become the variables `prefix` + NUMBER."""
+        """Collect words for a Secret, as the variables `prefix` + NUMBER of a container."""
         self._container = container
         self._secret = secret
         self._prefix = prefix
@@ -235,7 +235,10 @@ def _set_commands(pod: PodDraft, words: SecretWords) -> None:
 
 
 def _add_hooks(pod: PodDraft, words: SecretWords, pairs: Iterator[tuple[str, str]]) -> None:
-    """`pairs` has each template of the `preStart` hooks with its expansion, in order."""
+    """Add a container for each `preStart` hook.
+
+    `pairs` has each template of the hooks with its expansion, in order.
+    """
     for index, hook in enumerate(pod.service.preStart):
         if has_named_user(hook.user):
             pod.refuse(f"preStart[{index}].user", "it must be a number")

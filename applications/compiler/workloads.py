@@ -342,7 +342,10 @@ def _restart_digest(pod: PodDraft) -> str:
 
 
 def _digest(compilation: Compilation, parts: Sequence[bytes]) -> str:
-    """The role `view` reads the result, and knows all that goes into it but the secrets."""
+    """Return a short, salted digest of some parts.
+
+    The role `view` reads the result, and knows all that goes into it but the secrets.
+    """
     return hashlib.sha256(b"".join((compilation.description.values.salt, *parts))).hexdigest()[:10]
 
 

@@ -65,7 +65,10 @@ def unstarted(workload: Tree, live: Tree | None, *, is_dormant: bool) -> Tree:
 
 
 def stopped_again(workload: Tree, live: Tree, replicas: int) -> Tree:
-    """Like `stopped`, for what a release makes of the stopped workload `live`."""
+    """Return what a release makes of the stopped workload `live`, in the stopped state.
+
+    Unlike `stopped`, it keeps the mark of a workload that was never started.
+    """
     mark = objects.annotations_of(live).get(NEVER_STARTED)
     return objects.annotated(stopped(workload, replicas), {NEVER_STARTED: mark})
 

@@ -102,7 +102,7 @@ class Interpolator:
         *,
         is_secret: bool = False,
     ) -> None:
-        """`on_unset` gets each name that becomes empty because it is not set.
+        """Expand templates with `values`. `on_unset` gets each unset name that becomes empty.
 
         With `is_secret`, no error quotes the text, in which "$" may be part of a password.
         """

@@ -112,7 +112,10 @@ def _compile(description: Description, facts: CompileFacts) -> DescribedObjects:
 
 
 def _with_resolutions(earlier: Description, description: Description) -> Description:
-    """Learning the digest of a running image is no change, unless that is always pulled."""
+    """Return `earlier` with the digests that `description` has found for the same images.
+
+    Learning the digest of a running image is no change, unless that is always pulled.
+    """
     resolved = {
         (service.name, service.image): service.resolvedImage
         for service in description.spec.services
@@ -129,7 +132,10 @@ def _with_resolutions(earlier: Description, description: Description) -> Descrip
 
 
 def _with_plain_words(earlier: Description, description: Description) -> Description:
-    """Spelling out the words of commands is no change. A migrated service has them all hidden."""
+    """Return `earlier` with the commands of `description`, where those only spell out its own.
+
+    Spelling out the words of commands is no change. A migrated service has them all hidden.
+    """
     spec, services = copy_of(earlier.spec), {each.name: each for each in description.spec.services}
     for service in (each for each in spec.services if each.name in services):
         try:
@@ -147,7 +153,10 @@ def _with_plain_words(earlier: Description, description: Description) -> Descrip
 
 
 def _with_new_settings(earlier: Description, description: Description) -> Description:
-    """Another restart limit is no change. Neither is what a migration could not know."""
+    """Return `earlier` with those settings of `description` that do not count as a change.
+
+    These are the restart limit, and what a migration could not know.
+    """
     spec, services = copy_of(earlier.spec), {each.name: each for each in description.spec.services}
     unchecked = {each.name for each in spec.services if not each.HasField("healthCheck")}
     for service in (each for each in spec.services if each.name in services):
@@ -167,7 +176,10 @@ def _with_new_settings(earlier: Description, description: Description) -> Descri
 
 
 def _take_ignored_options(migrated: ApplicationService, new: ApplicationService) -> None:
-    """Release 0.4.0 ignored these keys, so the file may well have had them all along."""
+    """Give a migrated service the runtime options that only its new description has.
+
+    Release 0.4.0 ignored these keys, so the file may well have had them all along.
+    """
     for field in ("ulimits", "pidsLimit", "containerName"):
         if getattr(new, field) and not getattr(migrated, field):
             migrated.MergeFrom(type(new)(**{field: getattr(new, field)}))

@@ -27,7 +27,11 @@ if TYPE_CHECKING:
 def taken_names(
     spec: ApplicationSpec, changes: Iterable[ObjectChange], observed: ObservedApplication
 ) -> Iterator[str]:
-    """A release never takes over an object that it did not create."""
+    """Yield a sentence for each object to be written that exists, but is not the application's.
+
+    A release never takes over an object that it did not create. Each other application is reported
+    only once.
+    """
     reported = set()
     for change in changes:
         if change.after is None or (other := observed.others.get(change.key)) is None:
@@ -58,7 +62,10 @@ def taken_names(
 def deleted_volumes(
     starting: Iterable[ObjectChange], observed: ObservedApplication
 ) -> Iterator[str]:
-    """A claim that is being deleted goes when its last pod stops, and no new pod can mount it."""
+    """Yield a sentence for each claim that new pods need, but that is being deleted.
+
+    Such a claim goes when its last pod stops, and no new pod can mount it.
+    """
     for name in sorted({name for each in starting for name in objects.claims_of(each.after)}):
         claim = observed.own.get((names.CLAIM, name))
         if claim is not None and claim.metadata.HasField("deletionTimestamp"):
@@ -69,7 +76,10 @@ def deleted_volumes(
 
 
 def detached_volumes(changes: Iterable[ObjectChange], result: LiveTrees) -> Iterator[str]:
-    """A workload that loses a claim would write into its container instead."""
+    """Yield a sentence for each workload that would no longer mount one of its claims.
+
+    It would write into its container instead.
+    """
     in_use = {claim for tree in result.values() for claim in objects.claims_of(tree)}
     for change in changes:
         # A service that is renamed or removed may leave its claims to another.
@@ -82,7 +92,10 @@ def detached_volumes(changes: Iterable[ObjectChange], result: LiveTrees) -> Iter
 
 
 def dropped_hosts(live: LiveTrees, result: LiveTrees) -> Iterator[str]:
-    """A description without a host that is served may well be meant for another application."""
+    """Yield a sentence if the application would stop serving any host, other than a redirect.
+
+    A description without such a host may well be meant for another application.
+    """
     remaining = {
         host
         for key, tree in result.items()
@@ -103,7 +116,10 @@ def dropped_hosts(live: LiveTrees, result: LiveTrees) -> Iterator[str]:
 
 
 def shared_with_orphans(changes: Sequence[ObjectChange], orphans: Iterable[Tree]) -> Iterator[str]:
-    """A service that has left the files must not keep a volume that it cannot share."""
+    """Yield a sentence for each new writer of a volume that an orphan cannot share.
+
+    An orphan is a service that has left the files, but is still there.
+    """
     for orphan in filter(handovers.needs_sole_use, orphans):
         name, volumes = orphan["metadata"]["name"], handovers.written_volumes(orphan)
         for change in changes:

@@ -98,7 +98,11 @@ def _holders(
 
 
 def _may_hold(running: Description, service: ApplicationService, held: ApplicationService) -> bool:
-    """The name may be in the image, so only databases and what `held` needs get the doubt."""
+    """Return whether a service may have resolved the name of `held`.
+
+    The name may be in the image, so any service on the same network may have, except for databases
+    and for what `held` itself needs.
+    """
     if not descriptions.is_lasting(service) or not descriptions.is_lasting(held):
         return False
     if _names(running, service, held):
