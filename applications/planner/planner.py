@@ -5,7 +5,7 @@ client calls `preview`, for a dry run and to refuse a mistake before it builds.
 
 A plan is made in these stages, each of which has a module:
 
-1. `request_kinds` turns the request into a policy. No later stage reads the request.
+1. `request_kinds` turns the request into a policy, which the later stages read in its place.
 2. `image_volumes` completes the description, and `compilation` returns its objects.
 3. `object_changes` merges those into the live objects.
 4. `fallbacks` finds the state to which a failure returns.

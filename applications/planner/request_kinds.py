@@ -3,8 +3,8 @@
 A request is a deploy, a change of overrides or an undo. Its options can turn any of these into a
 `compose up`, an adoption or a restore of data, whose functions therefore amend a policy.
 
-Once `transitions` has found the description, only this module decides anything by a request's
-kind, by its options, or by whether the application is a site.
+The changes, the checks, the fallback and the steps of a plan follow from the policy. Their modules
+must not decide by a request's kind, by its options, or by whether the application is a site.
 
 Pure module: no I/O, clock or randomness.
 """
