@@ -8,9 +8,12 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import stat
-from collections.abc import Iterable, Iterator, Mapping
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
-from typing import NamedTuple
+from operator import attrgetter
+from typing import NamedTuple, TypeVar
 
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationOverrides,
@@ -43,6 +46,7 @@ GUEST_MODE = "service:"
 """The start of the `networkMode` of a guest, which runs in the pod of the service that it names."""
 CLAIM_SIZE = "1Gi"
 """What a new volume requests if it names no size. A built-in one may hold more."""
+_Named = TypeVar("_Named", ApplicationService, ServiceValues)
 
 
 class Description(NamedTuple):
@@ -103,16 +107,29 @@ class UnsetReference(NamedTuple):
 
 def service_of(spec: ApplicationSpec, service: str) -> ApplicationService:
     """Return a service of a spec. Raises KeyError."""
-    for each in spec.services:
-        if each.name == service:
-            return each
-    raise KeyError(service)
+    if (found := _named(spec.services, service)) is None:
+        raise KeyError(service)
+    return found
 
 
 def values_of(description: Description, service: str) -> ServiceValues:
     """Return the values of a service, which may be empty."""
-    found = (each for each in description.values.services if each.name == service)
-    return next(found, ServiceValues(name=service))
+    found = _named(description.values.services, service)
+    return ServiceValues(name=service) if found is None else found
+
+
+def _named(items: Sequence[_Named], name: str) -> _Named | None:
+    """Return the item of that name. Only a miss, or a list that is not sorted, costs a scan."""
+    index = bisect_left(items, name, key=attrgetter("name"))
+    if index < len(items) and (found := items[index]).name == name:
+        return found
+    return next((each for each in items if each.name == name), None)
+
+
+def values_by_service(description: Description) -> Mapping[str, ServiceValues]:
+    """Return the values of all services, for many lookups. Any other name has empty ones."""
+    found = {own.name: own for own in reversed(description.values.services)}
+    return defaultdict(ServiceValues, found)
 
 
 def replicas_of(service: ApplicationService) -> int:

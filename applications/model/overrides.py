@@ -10,7 +10,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationOverrides,
@@ -19,10 +19,11 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationValues,
     HostOverride,
     ServiceValues,
+    VariableOverride,
 )
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import exposure
-from holdfast.api.messages import copy_of
+from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.values import names as name_rules
 from holdfast.applications.model import changes, descriptions, edited_hosts, names, objects
 from holdfast.applications.model.descriptions import SITE, Description, ServiceMode
@@ -207,9 +208,10 @@ def applied(
     _check_variables(current, request, observed)
     result = editable(current)
     given = {each.name: dict(each.overrides) for each in values.services}
-    for variable in (each for each in request.variables if each.service):
-        value = given.get(variable.service, {}).get(variable.name, b"")
-        set_variable(result, variable.service, variable.name, None if variable.removed else value)
+    with VariableEditor(result) as editor:
+        for variable in (each for each in request.variables if each.service):
+            value = given.get(variable.service, {}).get(variable.name, b"")
+            editor.set(variable.service, variable.name, None if variable.removed else value)
     for host in request.hosts:
         is_copy = bool(observed.copied_from)
         is_described = host.host in hosts_of(result.spec, result.overrides, is_copy=is_copy)
@@ -245,22 +247,53 @@ def live_variables(
     return inline | observed.stored_variables(spec, service.name).keys()
 
 
-def set_variable(description: Description, service: str, name: str, value: bytes | None) -> None:
-    """Override a variable in a copy of a description. None removes it."""
-    clear_variable(description, service, name)
-    description.overrides.variables.add(service=service, name=name, removed=value is None)
-    description.overrides.variables.sort(key=lambda each: (each.service, each.name))
-    if value is not None:
-        own_values(description, service).overrides.update({name: value})
+class VariableEditor:
+    """Changes the overrides of variables in a copy of a description, each in constant time.
 
+    Use it in a `with` statement. The description's list of overrides is out of date until that
+    ends, and nothing else may change the list or add a service's values meanwhile.
+    """
 
-def clear_variable(description: Description, service: str, name: str) -> None:
-    """End the override of a variable in a copy of a description."""
-    is_site, variables = description.spec.layout == SITE, description.overrides.variables
-    for each in [*variables]:
-        if each.name == name and (is_site or each.service == service):
-            variables.remove(each)
-            descriptions.values_of(description, each.service).overrides.pop(name, None)
+    def __init__(self, description: Description) -> None:
+        self._description, self._is_site = description, description.spec.layout == SITE
+        self._values = {own.name: own for own in reversed(description.values.services)}
+        self._overrides: dict[tuple[str, str], list[VariableOverride]] = {}
+        for each in description.overrides.variables:
+            self._overrides.setdefault(self._key(each.service, each.name), []).append(each)
+        self._has_set = False
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        variables = self._description.overrides.variables
+        if not self._has_set:
+            remove_where(variables, lambda v: self._key(v.service, v.name) not in self._overrides)
+            return
+        kept = [copy_of(each) for found in self._overrides.values() for each in found]
+        del variables[:]
+        variables.extend(sorted(kept, key=lambda each: (each.service, each.name)))
+
+    def _key(self, service: str, name: str) -> tuple[str, str]:
+        """All services of a site share their variables."""
+        return "" if self._is_site else service, name
+
+    def set(self, service: str, name: str, value: bytes | None) -> None:
+        """Override a variable. None removes it."""
+        self.clear(service, name)
+        override = VariableOverride(service=service, name=name, removed=value is None)
+        self._overrides[self._key(service, name)], self._has_set = [override], True
+        if value is None:
+            return
+        if service not in self._values:
+            self._values[service] = self._description.values.services.add(name=service)
+        self._values[service].overrides[name] = value
+
+    def clear(self, service: str, name: str) -> None:
+        """End the override of a variable."""
+        for each in self._overrides.pop(self._key(service, name), ()):
+            if each.service in self._values:
+                self._values[each.service].overrides.pop(name, None)
 
 
 def _apply_host(description: Description, change: HostOverride, *, is_copy: bool) -> None:
@@ -313,25 +346,8 @@ def carried(
     heirs = {each.name: [each.name] for each in previous.spec.services}
     for name, predecessor in predecessors.items():
         heirs[predecessor].append(name)
-    old, new = (described_variables(each) for each in (previous, described))
-    ended = set()
-    # What a service had when it last bore its name yields to what it has had since.
-    for variable in sorted(previous.overrides.variables, key=lambda each: each.service in heirs):
-        name = variable.name
-        value = descriptions.values_of(previous, variable.service).overrides.get(name)
-        for service in heirs.get(variable.service, [variable.service]):
-            wanted = new[service].get(name, value) if service in selected else value
-            # An empty value changes nothing, because a clone without `.env` describes that.
-            is_new = bool(wanted) and wanted != old.get(variable.service, {name: wanted}).get(name)
-            if wanted != value and (forces_conflicts or (variable.removed and is_new)):
-                clear_variable(result, service, name)
-                ended.add((name, value))
-            else:
-                set_variable(result, service, name, value)
-    for variable in [each for each in result.overrides.variables if each.service not in new]:
-        service, name = variable.service, variable.name
-        if (name, descriptions.values_of(result, service).overrides.get(name)) in ended:
-            clear_variable(result, service, name)
+    if previous.overrides.variables:
+        _carry_variables(previous, result, heirs, selected, forced=forces_conflicts)
     conflicts: dict[names.ObjectName, list[EditConflict]] = {}
     for host in (each for each in previous.overrides.hosts if each.service not in predecessors):
         for service in heirs.get(host.service, [host.service]):
@@ -342,6 +358,40 @@ def carried(
     return result, [
         text for each in conflicts.items() for text in changes.describe_conflicts(*each)
     ]
+
+
+def _carry_variables(
+    previous: Description,
+    result: Description,
+    heirs: Mapping[str, Sequence[str]],
+    selected: Container[str],
+    *,
+    forced: bool,
+) -> None:
+    """Give a copy of a new description the variables that were overridden in the previous one."""
+    old, new = (described_variables(each) for each in (previous, result))
+    earlier, ended = descriptions.values_by_service(previous), set()
+    with VariableEditor(result) as editor:
+        # What a service had when it last bore its name yields to what it has had since.
+        for variable in sorted(previous.overrides.variables, key=lambda v: v.service in heirs):
+            name = variable.name
+            value = earlier[variable.service].overrides.get(name)
+            for service in heirs.get(variable.service, [variable.service]):
+                wanted = new[service].get(name, value) if service in selected else value
+                # An empty value changes nothing, because a clone without `.env` describes that.
+                was = old.get(variable.service, {name: wanted}).get(name)
+                is_new = bool(wanted) and wanted != was
+                if wanted != value and (forced or (variable.removed and is_new)):
+                    editor.clear(service, name)
+                    ended.add((name, value))
+                else:
+                    editor.set(service, name, value)
+    values = descriptions.values_by_service(result)
+    with VariableEditor(result) as editor:
+        for variable in (each for each in result.overrides.variables if each.service not in new):
+            service, name = variable.service, variable.name
+            if (name, values[service].overrides.get(name)) in ended:
+                editor.clear(service, name)
 
 
 def described_variables(description: Description) -> dict[str, dict[str, bytes]]:

@@ -15,7 +15,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Set
 from typing import TYPE_CHECKING
 
 from holdfast.api.applications.v1.applications_pb2 import VariableOverride
@@ -137,21 +137,30 @@ def applied(
     remove_where(values.interpolationFiles, lambda each: not (each.storedAs or each.lines))
     for described in result.spec.services:
         _fill(result, described, stored)
-    for override in description.overrides.variables:
-        service, name = override.service, override.name
-        value = descriptions.values_of(description, service).overrides.get(name)
-        if name in earlier and value == earlier[name] != stored.get(name):
-            overrides.clear_variable(result, service, name)
-            if name in stored:
-                overrides.set_variable(result, service, name, stored[name])
-    uses = VariableUses(result)
-    for name in sorted(stored.keys() - values.shell.keys()):
-        for service in uses.recipients(name, is_new=name in new, is_named=name in named):
-            if uses.fills_itself(service, name):
-                overrides.clear_variable(result, service, name)
-            else:
-                overrides.set_variable(result, service, name, stored[name])
+    before = descriptions.values_by_service(description)
+    with overrides.VariableEditor(result) as editor:
+        for override in description.overrides.variables:
+            service, name = override.service, override.name
+            value = before[service].overrides.get(name)
+            if name in earlier and value == earlier[name] != stored.get(name):
+                editor.clear(service, name)
+                if name in stored:
+                    editor.set(service, name, stored[name])
+    if given := {name: stored[name] for name in sorted(stored.keys() - values.shell.keys())}:
+        _give(result, given, new, named)
     return result
+
+
+def _give(description: Description, given: Stored, new: Set[str], named: Collection[str]) -> None:
+    """Put stored variables into the environments of the services of a copy of a description."""
+    uses = VariableUses(description)
+    with overrides.VariableEditor(description) as editor:
+        for name, value in given.items():
+            for service in uses.recipients(name, is_new=name in new, is_named=name in named):
+                if uses.fills_itself(service, name):
+                    editor.clear(service, name)
+                else:
+                    editor.set(service, name, value)
 
 
 def without_ended_shell(target: Description, current: Description) -> Description:
@@ -204,11 +213,18 @@ def removed(description: Description, name: str, observed: ObservedApplication) 
         value = description.values.stored[name]
         holders |= {each for each, own in uses.values.items() if own.overrides.get(name) == value}
     followers = {each for each, own in uses.values.items() if own.storedAs.get(name) == name}
-    for service in holders | followers:
-        overrides.clear_variable(result, service, name)
-        has_default = uses.fills_itself(service, name) and _has_default(result, service, name)
-        if service in followers or not has_default:
-            overrides.set_variable(result, service, name, None)
+    with overrides.VariableEditor(result) as editor:
+        for service in holders | followers:
+            editor.clear(service, name)
+    unset = [
+        service
+        for service in holders | followers
+        if service in followers
+        or not (uses.fills_itself(service, name) and _has_default(result, service, name))
+    ]
+    with overrides.VariableEditor(result) as editor:
+        for service in unset:
+            editor.set(service, name, None)
     needing = [
         f"services.{service.name}.{key}"
         for service in result.spec.services
@@ -216,8 +232,9 @@ def removed(description: Description, name: str, observed: ObservedApplication) 
     ]
     if needing and holders and not was_stored:  # The others keep what the last deploy gave them.
         result = overrides.editable(description)
-        for service in holders:
-            overrides.set_variable(result, service, name, None)
+        with overrides.VariableEditor(result) as editor:
+            for service in holders:
+                editor.set(service, name, None)
     elif needing:
         hint = "Only a deploy can take it from somewhere else, after `unset --stage`"
         hint = hint if was_stored else f"To empty it, set {name}="
@@ -240,10 +257,13 @@ def check_used(description: Description, named: Collection[str]) -> None:
 
 def overruled(description: Description, services: Collection[str]) -> set[str]:
     """Return the variables of some services for which the description has another value."""
+    if not description.overrides.variables:
+        return set()
     described, found = overrides.described_variables(description), set()
+    values = descriptions.values_by_service(description)
     for override in description.overrides.variables:
         service, name = override.service, override.name
-        value = descriptions.values_of(description, service).overrides.get(name)
+        value = values[service].overrides.get(name)
         if service in services and described[service].get(name, value) != value:
             found.add(name)
     return found

@@ -171,20 +171,23 @@ def _with_present_variables(
     """Return an undo's target with the present stored variables and overrides of variables."""
     result = stored_variables.without_ended_shell(target, current)
     result = _with_files_of(result, current)
-    for override in target.overrides.variables:
-        if override.service in successors:
-            overrides.clear_variable(result, override.service, override.name)
+    with overrides.VariableEditor(result) as editor:
+        for override in target.overrides.variables:
+            if override.service in successors:
+                editor.clear(override.service, override.name)
     result = stored_variables.applied(result, dict(current.values.stored))
     for name, earlier in target.values.stored.items():
         if name not in current.values.stored and is_referred(result, name):
             result.values.references[name] = earlier.replace(b"$", b"$$")
     former = {other: name for name, other in successors.items()}
     # A service that was renamed has left its overrides of that time under its earlier name.
-    for override in current.overrides.variables:
-        if override.service in former or override.service not in successors:
-            value = descriptions.values_of(current, override.service).overrides.get(override.name)
-            for service in {former.get(override.service, override.service), override.service}:
-                overrides.set_variable(result, service, override.name, value)
+    values = descriptions.values_by_service(current)
+    with overrides.VariableEditor(result) as editor:
+        for override in current.overrides.variables:
+            if override.service in former or override.service not in successors:
+                value = values[override.service].overrides.get(override.name)
+                for service in {former.get(override.service, override.service), override.service}:
+                    editor.set(service, override.name, value)
     return result
 
 

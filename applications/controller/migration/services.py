@@ -58,9 +58,10 @@ def read_variables(
         for name, value in sorted(described.items()):
             spec.variables.add(name=name)
             values_of(description, service).variables[name] = value.replace(b"$", b"$$")
-    for name in sorted({*described, *actual}):
-        if described.get(name) != actual.get(name):
-            overrides.set_variable(description, service, name, actual.get(name))
+    with overrides.VariableEditor(description) as editor:
+        for name in sorted({*described, *actual}):
+            if described.get(name) != actual.get(name):
+                editor.set(service, name, actual.get(name))
 
 
 def values_of(description: Description, service: str) -> api.ServiceValues:
