@@ -42,6 +42,11 @@ class Compilation:
         """The services whose pod is the only lasting writer of a volume."""
         headless = (service for service in self.spec.services if service.headless)
         self.headless_aliases = {alias.lower() for each in headless for alias in each.aliases}
+        self.object_names = set(map(names.object_name, self.services))
+        """The names of the services' own objects."""
+        updates = (service.update for service in self.spec.services)
+        self.windows_s = {u.monitorSeconds for u in updates if u.HasField("monitorSeconds")}
+        """How long those services are watched that say so."""
         self.objects: dict[names.ObjectName, ApiObject] = {}
         self.owners: dict[names.ObjectName, str] = {}
         """The service of each object that is not shared."""

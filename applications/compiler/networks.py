@@ -61,10 +61,9 @@ def _add_names(pod: PodDraft) -> None:
     compilation, own_name = pod.compilation, pod.container.name
     own = compilation.add(pod.key, own_name, _name_service(pod, "", pod.selector), pod.name)
     hosts = sorted({host.lower() for host in (pod.name, *pod.service.aliases)} - {own_name})
-    others = set(map(names.object_name, compilation.services if hosts else ()))
     irregular: list[str] = []
     for host in hosts:
-        if host in others:
+        if host in compilation.object_names:
             reason = f'the name "{host}" resolves only to the service of that name'
             compilation.warn(pod.key, reason)
         elif _SERVICE_NAME.fullmatch(host):

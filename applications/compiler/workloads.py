@@ -205,12 +205,11 @@ def _rollback_annotations(members: Sequence[PodDraft]) -> dict[str, str]:
         stated_s = (update.startSeconds for update in updates)
         start_s = max(descriptions.START_S, *stated_s, *map(health_checks.start_s, timings))
         annotations[rollouts.PROGRESS_DEADLINE] = rollouts.format_duration(start_s)
-        has_window = any(update.HasField("monitorSeconds") for update in updates)
-        updates = updates if has_window else [each.update for each in compilation.spec.services]
     elif not (updates := [update for update in updates if update.rollback]):
         return {}
     annotations[rollouts.AUTO_ROLLBACK] = "true"
-    if windows := [each.monitorSeconds for each in updates if each.HasField("monitorSeconds")]:
+    windows = {each.monitorSeconds for each in updates if each.HasField("monitorSeconds")}
+    if windows := windows or (compilation.windows_s if compilation.facts.rolls_back else set()):
         annotations[rollouts.ROLLBACK_WINDOW] = rollouts.format_duration(max(windows))
     return annotations
 

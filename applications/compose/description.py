@@ -67,10 +67,11 @@ def describe_project(
     web_port.add_hosts(reading)
     project = reading.project
     services, bind_mounts = [], binds.BindMounts(reading)
+    first_namers = extension.first_namers(project)
     for name in reading.services:
         spec, own = reading.spec.services.add(name=name), values.services.add(name=name)
         services.append(ServiceReading(reading, name, project.services[name], spec, own))
-        _describe_service(services[-1], bind_mounts)
+        _describe_service(services[-1], bind_mounts, first_namers)
     labels.describe(reading, services)
     project.remarks.values.describe(values)
     for service in services:
@@ -89,25 +90,24 @@ def describe_project(
 def with_pod_mates(project: ComposeProject, selected: Sequence[str]) -> list[str]:
     """Return the selected services, and the active ones that share a pod with them."""
     owners = set(map(project.pod_of, selected))
-    guests = {name for name in project.services if project.pod_of(name) in owners - {name}}
+    guests = {name for name in project.services if name != project.pod_of(name) in owners}
     active = guests.intersection(project.select(with_dependencies=False))
     return [*selected, *sorted((owners | active).difference(selected))]
 
 
 def is_job(project: ComposeProject, name: str) -> bool:
     """Return whether a service runs to completion, because it says so or another waits for that."""
-    return project.services[name].get("deploy", {}).get("mode") == "replicated-job" or any(
-        other.get("depends_on", {}).get(name, {}).get("condition")
-        == "service_completed_successfully"
-        for other in project.services.values()
-    )
+    mode = project.services[name].get("deploy", {}).get("mode")
+    return mode == "replicated-job" or name in project.awaited_to_complete
 
 
-def _describe_service(service: ServiceReading, bind_mounts: binds.BindMounts) -> None:
+def _describe_service(
+    service: ServiceReading, bind_mounts: binds.BindMounts, first_namers: Mapping[str, str]
+) -> None:
     reading, name, spec = service.reading, service.name, service.spec
     reading.take_name(f"services.{name}", ("Service", names.object_name(name)))
     _check_guest(service)
-    extension.check(reading.project, name, is_job=is_job(reading.project, name))
+    extension.check(reading.project, name, first_namers, is_job=is_job(reading.project, name))
     processes.describe(service)
     resources.describe(service)
     networking.describe(service)
@@ -188,7 +188,9 @@ def _describe_lifetime(service: ServiceReading) -> None:
     elif restarts and condition != "on-failure":
         service.refuse(f"{key}.max_attempts", "it needs the condition on-failure")
     if descriptions.is_lasting(spec):
-        is_alone = [*map(project.pod_of, service.reading.services)].count(service.name) == 1
+        guests = project.guests.get(service.name, ())
+        members = sum(name in service.reading.services for name in guests)
+        is_alone = members + (project.pod_of(service.name) == service.name) == 1
         is_left = not condition and service.reading.options.leaves_stopped and is_alone
         if condition == "no" or restarts or is_left:
             spec.maxRestarts = restarts or 0

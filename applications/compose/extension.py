@@ -49,20 +49,23 @@ def settings_of(service: Mapping[str, Any]) -> ServiceSettings:
     )
 
 
-def check(project: ComposeProject, name: str, *, is_job: bool) -> None:
-    """Raise ApiError for a setting of a service that could have no effect."""
+def first_namers(project: ComposeProject) -> dict[str, str]:
+    """Return, for each host and redirect, the first service in order of name that has it."""
+    last_first = sorted(project.services, reverse=True)
+    return {host: name for name in last_first for host in _all_hosts(project.services[name])}
+
+
+def check(project: ComposeProject, name: str, namers: Mapping[str, str], *, is_job: bool) -> None:
+    """Raise ApiError for a setting of a service that could have no effect.
+
+    `namers` is the result of `first_namers`.
+    """
     service = project.services[name]
     given, settings = service.get(EXTENSION, {}), settings_of(service)
-    is_alone = project.pod_of(name) == name
-    is_alone &= all(project.pod_of(other) != name for other in project.services if other != name)
+    is_alone = project.pod_of(name) == name and name not in project.guests
     is_reachable = project.pod_of(name) == name and service.get("network_mode") != "none"
-    taken = {
-        host
-        for other in project.services
-        if other < name
-        for host in _all_hosts(project.services[other])
-    }
-    repeated = sorted(taken & _all_hosts(service) | {*settings.hosts} & {*settings.redirects})
+    taken = {host for host in _all_hosts(service) if namers[host] != name}
+    repeated = sorted(taken | {*settings.hosts} & {*settings.redirects})
     rules = (
         ("redirects port passthrough issuer health_path", not settings.hosts, "it needs hosts"),
         ("passthrough", settings.passthrough and not settings.port, "it needs a port"),

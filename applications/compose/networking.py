@@ -151,9 +151,7 @@ def _host_names(service: ServiceReading) -> set[str]:
     hosts = {service.name, model.get("container_name"), model.get("hostname")}
     for attachment in model.get("networks", {}).values():
         hosts.update((attachment or {}).get("aliases", ()))
-    for other in service.reading.project.services.values():
-        links = (link.partition(":") for link in other.get("links", ()))
-        hosts.update(alias for name, _, alias in links if name == service.name)
+    hosts.update(service.reading.project.link_aliases.get(service.name, ()))
     return {host.lower() for host in hosts if host}
 
 
@@ -172,10 +170,10 @@ def _check_links(service: ServiceReading) -> None:
 
 def _check_aliases(service: ServiceReading) -> None:
     """Refuse an alias that is another service's name, which leads only to that one."""
-    others = {name.lower() for name in service.reading.services if name != service.name}
     for key, attachment in service.model.get("networks", {}).items():
         for alias in (attachment or {}).get("aliases", ()):
-            if alias.lower() in others:
+            others = (name for name in service.reading.services if name != service.name)
+            if alias.lower() in map(str.lower, others):
                 reason = f'"{alias}" would lead only to the service of that name; rename that one'
                 service.refuse(f"networks.{key}.aliases", reason)
 

@@ -12,6 +12,7 @@ import graphlib
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any
 
 from holdfast.applications.compose.errors import invalid
@@ -55,9 +56,9 @@ _NAMED = ("depends_on", "networks", "ulimits")
 _RESTART = re.compile(r"no|always|unless-stopped|on-failure(:[0-9]{1,9})?")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ComposeProject:
-    """A project as it was read."""
+    """A project as it was read. Its model never changes, so what follows from it is cached."""
 
     name: str
     directory: str
@@ -106,6 +107,34 @@ class ComposeProject:
         """Return the service whose pod runs this one: itself, unless it uses another's network."""
         mode: str = self.services[name].get("network_mode", "")
         return mode.removeprefix("service:") if mode.startswith("service:") else name
+
+    @cached_property
+    def guests(self) -> Mapping[str, Sequence[str]]:
+        """The services that run in the pod of another, by that one's name."""
+        found: dict[str, list[str]] = {}
+        for name in self.services:
+            if (owner := self.pod_of(name)) != name:
+                found.setdefault(owner, []).append(name)
+        return found
+
+    @cached_property
+    def awaited_to_complete(self) -> frozenset[str]:
+        """The services whose successful end another one waits for."""
+        return frozenset(
+            name
+            for service in self.services.values()
+            for name, dependency in service.get("depends_on", {}).items()
+            if dependency.get("condition") == "service_completed_successfully"
+        )
+
+    @cached_property
+    def link_aliases(self) -> Mapping[str, Sequence[str]]:
+        """The names that `links` give to each service. A link without one gives ""."""
+        found: dict[str, list[str]] = {}
+        for service in self.services.values():
+            for name, _, alias in (link.partition(":") for link in service.get("links", ())):
+                found.setdefault(name, []).append(alias)
+        return found
 
     def mounts_of(self, name: str) -> list[dict[str, Any]]:
         """Return a service's `volumes`, after those that `volumes_from` adds at other targets.

@@ -116,7 +116,8 @@ def _inherit(spec: ApplicationSpec, service: ApplicationService) -> list[str]:
     for mount in _offered(spec, service):
         if mount.path not in _mounted(service):
             service.mounts.append(mount)
-    sources = {each.name for each in service.volumesFrom}
+    if not (sources := {each.name for each in service.volumesFrom}):
+        return []
     return [
         f"services.{service.name}.volumes_from: the VOLUME {path} of {other.name} cannot be shared;"
         " mount a named volume there"
@@ -142,6 +143,8 @@ def _mounted(service: ApplicationService) -> set[str]:
 
 
 def _own_mounts(spec: ApplicationSpec, service: ApplicationService) -> list[ServiceMount]:
+    if not service.mounts:
+        return []
     own = {volume.name for volume in spec.volumes if volume.origin == VolumeOrigin.IMAGE}
     return [mount for mount in service.mounts if mount.volume in own]
 

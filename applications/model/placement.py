@@ -65,20 +65,28 @@ def shared_class(volume: ApplicationVolume, facts: CompileFacts) -> str:
 def find_groups(spec: ApplicationSpec, facts: CompileFacts) -> list[ServiceGroup]:
     """Return the groups of all services."""
     volumes = {volume.name: volume for volume in spec.volumes}
-    groups: list[ServiceGroup] = []
+    groups: dict[str, ServiceGroup] = {}  # by the last service that has joined
+    by_claim: dict[str, str] = {}
+    with_paths: set[str] = set()
     for service in sorted(spec.services, key=lambda each: each.name):
         mounted = [volumes[mount.volume] for mount in service.mounts if mount.volume]
         group = _own_group(service, mounted, facts)
-        for other in [*filter(group.overlaps, groups)]:
-            groups.remove(other)
+        near = {by_claim[claim] for claim in group.claims if claim in by_claim}
+        near.update(with_paths if group.paths else ())
+        for name in [name for name in near if group.overlaps(groups[name])]:
+            other = groups.pop(name)
+            with_paths.discard(name)
             group = ServiceGroup(
                 group.services | other.services,
                 group.claims | other.claims,
                 group.paths | other.paths,
                 group.binders | other.binders,
             )
-        groups.append(group)
-    return groups
+        groups[service.name] = group
+        by_claim |= dict.fromkeys(group.claims, service.name)
+        if group.paths:
+            with_paths.add(service.name)
+    return [*groups.values()]
 
 
 def _own_group(

@@ -27,11 +27,10 @@ def predecessors(previous: ApplicationSpec, spec: ApplicationSpec) -> dict[str, 
     """
     old = {service.name: service for service in previous.services}
     new = {service.name: service for service in spec.services}
+    if not (left := old.keys() - new.keys()):
+        return {}
     scores = {
-        name: {
-            other: _likeness(previous, old[other], spec, new[name])
-            for other in old.keys() - new.keys()
-        }
+        name: {other: _likeness(previous, old[other], spec, new[name]) for other in left}
         for name in sorted(new.keys() - old.keys())
     }
     found: dict[str, str] = {}

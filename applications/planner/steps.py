@@ -162,11 +162,12 @@ def _command_step(
 def to_message(step: PlannedStep) -> ReleaseStep:
     """Return a step as a release's status shows it, without the contents of any object."""
     message = ReleaseStep(purpose=step.purpose, cause=step.cause)
+    awaited = {*step.awaited}
     for change in step.changes:
         verb = changes.verb_of(change)
         item = message.objects.add(kind=change.kind, name=change.name, verb=verb)
         if change.cause:
             item.cause = change.cause
-        if change.key in step.awaited:
+        if change.key in awaited:
             item.awaited = True
     return message
