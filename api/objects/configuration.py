@@ -255,6 +255,11 @@ def used_keys(template: PodTemplateSpec) -> dict[SourceKey, frozenset[str] | Non
     return keys
 
 
+@sized_cache(1024)
+def _used_keys_in(template_type: Any, data: bytes) -> Mapping[SourceKey, frozenset[str] | None]:
+    return used_keys(template_type.FromString(data))
+
+
 def content_of(source: Any, keys: Iterable[str] | None = None) -> Any:
     """Return a ConfigMap or Secret that has only the data of `source`, limited to `keys`."""
     content = type(source)()
@@ -283,8 +288,10 @@ def outdated_sources(workload: Any, get: Callable[[str, str], Any]) -> list[str]
     does not return, or whose copy it does not return, counts as unchanged.
     """
     record = record_of(workload)
-    keys = used_keys(workload.spec.template) if record.bindings else {}
-    outdated = []
+    if not record.bindings:
+        return []
+    template, outdated = workload.spec.template, []
+    keys = _used_keys_in(type(template), template.SerializeToString(deterministic=True))
     for resource, name, source_name, seen, _ in record.bindings:
         source = get(resource, source_name)
         if source is None or not may_copy(workload, resource, source):

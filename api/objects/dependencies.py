@@ -293,8 +293,23 @@ def revision(workload: Any) -> str:
     """
     if workload.DESCRIPTOR.name not in _REVISION_LABELS:
         return "1"
-    template = configuration.resolved_template(workload)
-    return "" if template is None else templates.hash(template, workload.status.collisionCount)
+    template, record = workload.spec.template, configuration.record_of(workload)
+    if record.pending:
+        return ""
+    data, renames = template.SerializeToString(deterministic=True), (*record.renames.items(),)
+    return _hash_of(type(template), data, renames, workload.status.collisionCount)
+
+
+@sized_cache(1024)
+def _hash_of(
+    template_type: Any,
+    data: bytes,
+    renames: tuple[tuple[configuration.SourceKey, str], ...],
+    collision_count: int,
+) -> str:
+    """Each examination of a workload that has dependencies asks for this several times."""
+    template = configuration.renamed(template_type.FromString(data), dict(renames))
+    return templates.hash(template, collision_count)
 
 
 def revision_of_pod(pod: Any, workload: Any) -> str:

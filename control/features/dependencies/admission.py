@@ -28,6 +28,7 @@ from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.dependencies.lookup import CachedNamespace
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.messages import UnknownObject, Workload
@@ -169,9 +170,14 @@ def _misspellings(new: ApiObject, old: ApiObject | None) -> Iterator[str]:
             if key in (DEPENDS_ON, STATUS):
                 continue
             is_new = not before or key not in before[path].annotations
-            name, correct = key.removeprefix(_PREFIX).lower(), DEPENDS_ON.removeprefix(_PREFIX)
-            if is_new and difflib.get_close_matches(name, [correct, "dependencies"], cutoff=0.8):
+            if is_new and _is_misspelling(key):
                 yield f'{path}.annotations: "{key}" has no effect; did you mean "{DEPENDS_ON}"?'
+
+
+@sized_cache(256)
+def _is_misspelling(key: str) -> bool:
+    name, correct = key.removeprefix(_PREFIX).lower(), DEPENDS_ON.removeprefix(_PREFIX)
+    return bool(difflib.get_close_matches(name, [correct, "dependencies"], cutoff=0.8))
 
 
 def register(admission: AdmissionRegistry) -> None:
