@@ -95,13 +95,11 @@ class CrashWatch:
 
     def examine(
         self,
-        view: ClusterView,
         release: ApplicationReleaseStatus,
-        released: Sequence[ReleasedWorkload],
+        crashes: Sequence[tuple[ReleasedWorkload, Sequence[ContainerCrash]]],
         now: float,
     ) -> CrashResult:
-        """Examine the Deployments among all the workloads that the release has written."""
-        crashes = [(each, [*self._crashes(view, release, each, now)]) for each in released]
+        """Examine all the workloads that the release has written, each with its `crashes_of`."""
         unproven = None
         for workload, crash in ((each, crash) for each, found in crashes for crash in found):
             container, ran_s = crash.run[:2], crash.ended_at - crash.started_at
@@ -113,11 +111,11 @@ class CrashWatch:
             resumed_at = crash.status.state.running.startedAt.seconds or now
             if now < resumed_at + min(RERUN_S_MAX, STABLE_AFTER_RESTART_S + 2 * ran_s):
                 unproven = workload
-        for workload in released:
+        for workload, _ in crashes:
             self._note_healthy(workload, now)
         return CrashResult(unproven=unproven)
 
-    def _crashes(
+    def crashes_of(
         self,
         view: ClusterView,
         release: ApplicationReleaseStatus,

@@ -310,7 +310,8 @@ class Execution:
         ends_at = self._since + self._window_s(step.awaited) if is_timed else 0.0
         if result.is_ready and self._now >= ends_at and not result.must_wait:
             return self._progress(with_phase(status, ReleasePhase.SUCCEEDED, self._now, ""))
-        if self._now >= max(ends_at, self._since) + self._limit_s(step.awaited):
+        waited_s = self._now - max(ends_at, self._since)
+        if waited_s >= STEP_MARGIN_S and waited_s >= STEP_MARGIN_S + self._start_s(step.awaited):
             return self._fail(f"it has taken too long: {result.waiting}", result, status)
         set_message(status, result.waiting)
         return self._progress(status)
@@ -345,13 +346,14 @@ class Execution:
                 windows[-1] = times.parse_field_duration_s(text) if text else default_s
         return max(windows, default=0.0)
 
-    def _limit_s(self, awaited: Sequence[ObjectName]) -> float:
-        spec = self._status.spec
-        return STEP_MARGIN_S + sum(
+    def _start_s(self, awaited: Sequence[ObjectName]) -> float:
+        """Return how long the pods of some workloads may take to start, one after the other."""
+        spec, keys = self._status.spec, {*awaited}
+        return sum(
             max(service.update.startSeconds, descriptions.START_S)
             * descriptions.replicas_of(service)
             for service in spec.services
-            if descriptions.workload_of(spec, service) in awaited
+            if descriptions.workload_of(spec, service) in keys
         )
 
     def _fail(

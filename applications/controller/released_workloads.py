@@ -37,6 +37,8 @@ class ReleasedWorkload(NamedTuple):
     """A Deployment's last good revision, if one is recorded."""
     pods: list[CacheEntry[Pod]]
     """The pods of that template, or of the Job."""
+    is_current: bool = True
+    """Whether a Deployment's recorded configuration is the present one."""
 
     @property
     def is_job(self) -> bool:
@@ -85,7 +87,7 @@ def load(
     new = find_new_set(effective, owned) if effective else None
     pods = [*view.by_index("pods", "owner", new.message.metadata.uid)] if new else []
     stable = next((each.message for each in owned if _is_stable(each.message)), None)
-    return ReleasedWorkload(entry, services, new.message if new else None, stable, pods)
+    return ReleasedWorkload(entry, services, new.message if new else None, stable, pods, is_current)
 
 
 def _is_stable(revision: ReplicaSet) -> bool:

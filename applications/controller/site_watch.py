@@ -6,7 +6,6 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
@@ -51,44 +50,49 @@ class SiteResult(NamedTuple):
 class SiteWatch:
     """The memory of one release."""
 
-    def __init__(self, namespace: str, started_at: float) -> None:
+    def __init__(self, namespace: str, spec: ApplicationSpec, started_at: float) -> None:
         self.answers: dict[str, AnswerHistory] = {}
         """Those since the release began, by the uid of their Ingress."""
         self.calm_at = 0.0
         """From when the site's errors have no other known cause than the release."""
         self._namespace, self._started_at = namespace, started_at
+        self._spec, self._served = spec, [*filter(is_served, spec.services)]
+        self._needed: dict[tuple[str, ...], bool] = {}  # by the services of a workload
         self._steady: frozenset[str] | None = None  # unchanged, and working at the start
 
     def note_disturbances(
         self,
-        spec: ApplicationSpec,
         released: Collection[ReleasedWorkload],
         unchanged: Collection[UnchangedDeployment],
         now: float,
     ) -> None:
         """Postpone `calm_at` while a service that the site may need is down or starting."""
-        if not (served := [*filter(is_served, spec.services)]):
+        if not self._served:
             return
         if self._steady is None:
             steady = (each.message for each in unchanged if _is_steady(each.message, now))
             self._steady = frozenset(each.metadata.name for each in steady)
-        is_needed = partial(released_workloads.need_of, spec, served)
         times = [self.calm_at]
         for message, services in unchanged:
             # A proxy's own health check may fail because of the service behind it.
             if any(map(is_served, services)):
                 times += [] if message.spec.replicas else [now]
             elif message.metadata.name in self._steady and not message.status.availableReplicas:
-                times += [now + GRACE_S] if is_needed(services) else []
+                times += [now + GRACE_S] if self._is_needed(services) else []
         for workload in (each for each in released if not each.is_job):
             message, ready_at = workload.entry.message, workload.ready_at()
             if not message.spec.replicas:
                 times += [now] if any(map(is_served, workload.services)) else []
             elif not message.status.availableReplicas:
-                times += [now] if is_needed(workload.services) else []
-            elif ready_at and not workload.is_probed and is_needed(workload.services):
+                times += [now] if self._is_needed(workload.services) else []
+            elif ready_at and not workload.is_probed and self._is_needed(workload.services):
                 times.append(ready_at + WARM_UP_S)
         self.calm_at = max(times)
+
+    def _is_needed(self, services: list[ApplicationService]) -> bool:
+        if (key := tuple(each.name for each in services)) not in self._needed:
+            self._needed[key] = bool(released_workloads.need_of(self._spec, self._served, services))
+        return self._needed[key]
 
     def compare(
         self, view: ClusterView, earlier: Mapping[str, AnswerHistory], since: float, now: float
