@@ -9,6 +9,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.messages import copy_of
@@ -53,39 +54,55 @@ class CompiledApplication(NamedTuple):
 
 def compile_application(description: Description, facts: CompileFacts) -> CompiledApplication:
     """Return the objects of a description. It reports what is wrong, and does not raise."""
-    spec, causes = copy_of(description.spec), FieldErrors()
-    validation.default_spec(spec)
-    validation.validate_spec(spec, "spec", causes)
-    if causes:
-        return CompiledApplication(
-            {}, {}, [], [_sentence(spec, c.field, c.message) for c in causes]
-        )
-    compilation = Compilation(description._replace(spec=spec), facts)
+    description, errors = checked(description)
+    if errors:
+        return CompiledApplication({}, {}, [], errors)
+    spec = description.spec
+    compilation = Compilation(description, facts, descriptions.stated_watch_s(spec))
     try:
-        _compile_services(compilation)
+        compile_services(compilation, compilation.services)
     except OutputLimitError:
         reason = f"services: their variables and files exceed {OUTPUT_BYTES_MAX >> 20} MiB in all"
         return CompiledApplication({}, {}, [], [reason])
-    volumes.colocate_claims(compilation)
-    if facts.copied_from and any(each.http.hosts or each.routes for each in spec.services):
-        compilation.warn(
-            "",
-            f'this is a copy of the application in "{facts.copied_from}", so it does not get the'
-            " described hosts. To change its own: holdfast app host",
-        )
-    kinds = [*names.API_VERSIONS]
-    keys = sorted(compilation.objects, key=lambda key: (kinds.index(key[0]), key[1]))
-    objects = {key: compilation.objects[key] for key in keys}
-    for (kind, _), message in objects.items():
-        if facts.copied_from and kind in (*names.WORKLOADS, names.CLAIM):
-            message.metadata.annotations[names.COPIED_FROM] = facts.copied_from
+    objects = {key: compilation.objects[key] for key in in_order(compilation.objects)}
     return CompiledApplication(
         objects, compilation.owners, [*compilation.warnings], [*compilation.errors]
     )
 
 
-def _compile_services(compilation: Compilation) -> None:
-    pods = [_compile_pod(compilation, name) for name in sorted(compilation.services)]
+def checked(description: Description) -> tuple[Description, list[str]]:
+    """Return a description with its defaults, and a sentence for each of its field errors."""
+    spec, causes = copy_of(description.spec), FieldErrors()
+    validation.default_spec(spec)
+    validation.validate_spec(spec, "spec", causes)
+    return description._replace(spec=spec), [_sentence(spec, c.field, c.message) for c in causes]
+
+
+def in_order(keys: Iterable[names.ObjectName]) -> list[names.ObjectName]:
+    """Return the names of objects in the order in which they are written."""
+    kinds = [*names.API_VERSIONS]
+    return sorted(keys, key=lambda key: (kinds.index(key[0]), key[1]))
+
+
+def compile_services(compilation: Compilation, services: Iterable[str]) -> None:
+    """Add the objects of all services, or of one of the `parts`. Raises OutputLimitError."""
+    _compile_workloads(compilation, [_compile_pod(compilation, name) for name in sorted(services)])
+    compilation.position = 2, ""
+    volumes.colocate_claims(compilation)
+    if not (original := compilation.facts.copied_from):
+        return
+    if any(each.http.hosts or each.routes for each in compilation.spec.services):
+        compilation.warn(
+            "",
+            f'this is a copy of the application in "{original}", so it does not get the'
+            " described hosts. To change its own: holdfast app host",
+        )
+    for (kind, _), message in compilation.objects.items():
+        if kind in (*names.WORKLOADS, names.CLAIM):
+            message.metadata.annotations[names.COPIED_FROM] = original
+
+
+def _compile_workloads(compilation: Compilation, pods: Sequence[PodDraft]) -> None:
     guests: dict[str, list[PodDraft]] = {}
     for pod in pods:
         if (owner := descriptions.pod_of(pod.service)) != pod.name and descriptions.replicas_of(
@@ -94,11 +111,13 @@ def _compile_services(compilation: Compilation) -> None:
             guests.setdefault(owner, []).append(pod)
     for pod in pods:
         if descriptions.pod_of(pod.service) == pod.name:
+            compilation.position = 1, pod.name
             workloads.compile_workload(pod, guests.get(pod.name, ()))
 
 
 def _compile_pod(compilation: Compilation, name: str) -> PodDraft:
     pod = PodDraft(compilation, compilation.services[name])
+    compilation.position = 0, name
     containers.compile_container(pod)
     networks.compile_network(pod)
     volumes.compile_mounts(pod)

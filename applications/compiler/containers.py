@@ -119,10 +119,9 @@ def _set_image(pod: PodDraft) -> None:
     container.imagePullPolicy = "IfNotPresent" if is_pulled_again else service.imagePullPolicy
     # The tag of a build comes from its contents, and so names it as a digest would.
     is_named = "@" in container.image or service.HasField("build")
-    if not is_named and resolved.digest not in (
-        "",
-        pod.compilation.facts.unmarked_digests.get(pod.name),
-    ):
+    if is_named or not resolved.digest:
+        return
+    if resolved.digest != pod.compilation.facts.unmarked_digests.get(pod.name):
         pod.annotations[names.IMAGE_DIGEST_ANNOTATION] = resolved.digest
 
 

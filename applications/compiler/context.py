@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 OUTPUT_BYTES_MAX = 32 << 20
 """The limit on all objects together. A small description can use a large value many times."""
 _Object = TypeVar("_Object", bound="ApiObject")
+Position = tuple[int, str]
+"""A pass of the compiler, and the service that it is at. Warnings are in this order."""
 
 
 class OutputLimitError(Exception):
@@ -31,7 +33,7 @@ class OutputLimitError(Exception):
 class Compilation:
     """A compilation in progress. Its description is defaulted and valid."""
 
-    def __init__(self, description: Description, facts: CompileFacts) -> None:
+    def __init__(self, description: Description, facts: CompileFacts, window_s: int | None) -> None:
         self.description = description
         self.facts = facts
         self.spec: ApplicationSpec = description.spec
@@ -44,28 +46,29 @@ class Compilation:
         self.headless_aliases = {alias.lower() for each in headless for alias in each.aliases}
         self.object_names = set(map(names.object_name, self.services))
         """The names of the services' own objects."""
-        updates = (service.update for service in self.spec.services)
-        self.windows_s = {u.monitorSeconds for u in updates if u.HasField("monitorSeconds")}
-        """How long those services are watched that say so."""
+        self.window_s = window_s
+        """The longest time for which a service of the application asks to be watched, if any."""
         self.objects: dict[names.ObjectName, ApiObject] = {}
         self.owners: dict[names.ObjectName, str] = {}
         """The service of each object that is not shared."""
-        self.warnings: dict[str, None] = {}
+        self.position: Position = 0, ""
+        self.warnings: dict[str, Position] = {}
         self.errors: dict[str, None] = {}
         self.process_digests: dict[str, bytes] = {}
         """The digest of each service with which another one restarts, once it is known."""
-        self._origins: dict[names.ObjectName, str] = {}
-        self._output_bytes = 0
+        self.origins: dict[names.ObjectName, str] = {}
+        """The key of the description that has first needed each object."""
+        self.output_bytes = 0
 
     def count_output(self, size_bytes: int) -> None:
         """Count the size of a value that goes into an object. Raises OutputLimitError."""
-        self._output_bytes += size_bytes
-        if self._output_bytes > OUTPUT_BYTES_MAX:
+        self.output_bytes += size_bytes
+        if self.output_bytes > OUTPUT_BYTES_MAX:
             raise OutputLimitError
 
     def warn(self, key: str, reason: str) -> None:
         """Record that a key, such as "services.db.init", is not honored as written."""
-        self.warnings[f"{key}: {reason}" if key else reason] = None
+        self.warnings.setdefault(f"{key}: {reason}" if key else reason, self.position)
 
     def refuse(self, key: str, reason: str) -> None:
         """Record that a key must change, and how. The compilation goes on, to find the others."""
@@ -90,7 +93,7 @@ class Compilation:
         The object has the label of `service`, and belongs to it unless `is_shared`.
         """
         key = message.DESCRIPTOR.name, name
-        if (other := self._origins.setdefault(key, origin)) != origin:
+        if (other := self.origins.setdefault(key, origin)) != origin:
             reason = f'it and {other} both become the {key[0]} "{name}"; rename one of them'
             self.refuse(origin, reason)
         if isinstance(earlier := self.objects.get(key), type(message)):

@@ -208,9 +208,10 @@ def _rollback_annotations(members: Sequence[PodDraft]) -> dict[str, str]:
     elif not (updates := [update for update in updates if update.rollback]):
         return {}
     annotations[rollouts.AUTO_ROLLBACK] = "true"
-    windows = {each.monitorSeconds for each in updates if each.HasField("monitorSeconds")}
-    if windows := windows or (compilation.windows_s if compilation.facts.rolls_back else set()):
-        annotations[rollouts.ROLLBACK_WINDOW] = rollouts.format_duration(max(windows))
+    windows = (each.monitorSeconds for each in updates if each.HasField("monitorSeconds"))
+    window_s = max(windows, default=compilation.window_s if compilation.facts.rolls_back else None)
+    if window_s is not None:
+        annotations[rollouts.ROLLBACK_WINDOW] = rollouts.format_duration(window_s)
     return annotations
 
 

@@ -24,6 +24,7 @@ from holdfast.applications.controller.execution import Execution, ExecutionMemor
 from holdfast.applications.controller.preparation import Preparation, PreparationMemory
 from holdfast.applications.model import kinds, observation, records
 from holdfast.applications.model.records import ReleasePhase
+from holdfast.applications.planner.compile_cache import CompileCache
 from holdfast.control.controllers import updates
 from holdfast.control.controllers.reconcile import (
     NOTHING,
@@ -68,6 +69,7 @@ class ReleaseController:
 
     def __init__(self) -> None:
         self._evaluator = ReleaseEvaluator()
+        self._compiled = CompileCache()
         self._preparations: dict[str, PreparationMemory] = {}  # by the release's uid
         self._executions: dict[str, ExecutionMemory] = {}
         self._maintenance: dict[ReconcileKey, _MaintenanceMemory] = {}
@@ -191,7 +193,7 @@ class ReleaseController:
         if not queue:
             return decision
         prepared = self._preparations.setdefault(queue[0].message.metadata.uid, PreparationMemory())
-        following = Preparation(view, queue[0], history, prepared, now).run()
+        following = Preparation(view, queue[0], history, prepared, self._compiled, now).run()
         return replace(following, requeue_at=_earliest(decision.requeue_at, following.requeue_at))
 
     def _maintain(

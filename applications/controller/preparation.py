@@ -41,6 +41,7 @@ if TYPE_CHECKING:
         ApplicationSpec,
     )
     from holdfast.applications.model.observation import ObservedApplication
+    from holdfast.applications.planner.compile_cache import CompileCache
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
 
@@ -83,10 +84,11 @@ class Preparation:
         entry: CacheEntry[ApplicationRelease],
         history: Sequence[ApplicationRelease],
         memory: PreparationMemory,
+        cache: CompileCache,
         now: float,
     ) -> None:
         self._view, self._entry, self._history = view, entry, history
-        self._memory, self._now = memory, now
+        self._memory, self._cache, self._now = memory, cache, now
         self._release, self._namespace = entry.message, entry.key.namespace
         self._author = authorship.identity_of(self._release.spec.author)
 
@@ -147,7 +149,7 @@ class Preparation:
         observed: ObservedApplication,
         earlier: Resolver | None,
     ) -> Decision:
-        plan = planner.plan(self._release, described, basis, observed)
+        plan = planner.plan(self._release, described, basis, observed, self._cache)
         if plan.is_unchanged and not described.unresolved:
             return self._progress(ReleasePhase.UNCHANGED, "", plan)
         resolver = Resolver(self._release, plan, described.unresolved, earlier)

@@ -90,7 +90,7 @@ def _is_up_to_date(live: Tree, wanted: Tree) -> bool:
     """
     marks, text = objects.annotations_of(live), _serialize(wanted)
     return (
-        marks.get(DESCRIBED) == _digest(wanted)
+        marks.get(DESCRIBED) == _digest_of_text(text)
         and marks.get(LAST_APPLIED) == (None if wanted["kind"] == "Secret" else text)
         and merge(wanted, wanted, live, AllFields()) == (live, [])
     )
@@ -156,6 +156,8 @@ def verb_of(change: ObjectChange) -> str:
         return "unchanged" if change.after is None else "created"
     if change.after is None:
         return "deleted"
+    if change.before is change.after:
+        return "unchanged"
     before, after = map(objects.without_bookkeeping, (change.before, change.after))
     return "unchanged" if before == after else "configured"
 
@@ -204,7 +206,11 @@ def _last_applied(live: Tree) -> Tree:
 
 
 def _digest(tree: Tree) -> str:
-    return hashlib.sha256(_serialize(tree).encode()).hexdigest()[:16]
+    return _digest_of_text(_serialize(tree))
+
+
+def _digest_of_text(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def _serialize(tree: Tree) -> str:

@@ -139,9 +139,14 @@ def replicas_of(service: ApplicationService) -> int:
 
 def watch_s(spec: ApplicationSpec) -> float:
     """Return how long a release watches its new pods, unless a Deployment was edited to differ."""
+    stated_s = stated_watch_s(spec)
+    return float(rollouts.DEFAULT_WINDOW_S if stated_s is None else stated_s)
+
+
+def stated_watch_s(spec: ApplicationSpec) -> int | None:
+    """Return the longest time for which a service asks to be watched, or None if none does."""
     updates = (service.update for service in spec.services)
-    stated = [each.monitorSeconds for each in updates if each.HasField("monitorSeconds")]
-    return float(max(stated, default=rollouts.DEFAULT_WINDOW_S))
+    return max((u.monitorSeconds for u in updates if u.HasField("monitorSeconds")), default=None)
 
 
 def is_lasting(service: ApplicationService) -> bool:

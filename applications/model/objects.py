@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import copy
+import json
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -22,6 +23,7 @@ from holdfast.applications.model import records
 from holdfast.applications.model.merge import Tree, merge
 from holdfast.applications.model.names import API_VERSIONS, WORKLOADS, ObjectName
 from holdfast.applications.model.records import ObjectChange
+from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject, UnknownObject
@@ -190,8 +192,14 @@ def sources_of(tree: Tree | None) -> dict[ObjectName, str]:
         return {}
     record = configuration.decode_record(annotations_of(tree).get(configuration.RECORD, ""))
     origins = {(binding.resource, binding.name): binding.source for binding in record.bindings}
-    used = configuration.used_keys(codec.from_json(PodTemplateSpec, template)[0])
+    used = _read_by(json.dumps(template))
     return {(configuration.KINDS[key[0]], origins.get(key, key[1])): key[1] for key in used}
+
+
+@sized_cache(2048, 4 << 20)
+def _read_by(template: str) -> tuple[configuration.SourceKey, ...]:
+    """A plan asks this many times for each workload, and the next plan mostly for the same ones."""
+    return (*configuration.used_keys(codec.from_json(PodTemplateSpec, json.loads(template))[0]),)
 
 
 def with_sources(tree: Tree, renames: Mapping[ObjectName, str]) -> Tree:

@@ -446,6 +446,8 @@ class _Encoder:
 
     def __init__(self) -> None:
         self.table: dict[str, int] = {}
+        # Most trees come several times. Each is kept here, so that no other gets its id.
+        self._seen: dict[int, tuple[object, int]] = {}
 
     def record(self, record: ReleaseRecord) -> object:
         spec, values, overrides = record.description
@@ -475,7 +477,9 @@ class _Encoder:
         return self._index(base64.b64encode(message.SerializeToString(deterministic=True)).decode())
 
     def _index(self, value: Tree | str | None) -> int:
-        return self.table.setdefault(_serialize(value), len(self.table))
+        if id(value) not in self._seen:
+            self._seen[id(value)] = value, self.table.setdefault(_serialize(value), len(self.table))
+        return self._seen[id(value)][1]
 
 
 class _Decoder:

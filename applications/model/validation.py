@@ -32,6 +32,7 @@ from holdfast.applications.model.descriptions import (
     ServiceMode,
     VolumeOrigin,
 )
+from holdfast.system.structures.sized_caches import sized_cache
 
 SERVICES_MAX = 500
 HOSTS_MAX = 100
@@ -198,11 +199,8 @@ def validate_spec(spec: api.ApplicationSpec, path: str, errors: FieldErrors) -> 
         name = descriptions.container_name(spec, service.name)
         errors.unique(f"{item_path}.name", name, containers)
         _layout(spec, service, item_path, errors)
-        _process(service, item_path, errors)
-        _lifetime(service, item_path, errors)
-        _preparation(service, item_path, errors)
-        _pod(service, item_path, errors)
-        _runtime_options(service, item_path, errors)
+        if not _has_valid_settings(service.SerializeToString(deterministic=True)):
+            _settings(service, item_path, errors)
         _mounts(service, volume_names, item_path, errors)
         _networks(service, network_names, item_path, errors)
         _guest(service, by_name, item_path, errors)
@@ -210,6 +208,23 @@ def validate_spec(spec: api.ApplicationSpec, path: str, errors: FieldErrors) -> 
     if spec.layout == SITE and spec.name not in by_name:
         errors.required(f"{path}.services", "a Site needs a service with its own name")
     _cycles(by_name, f"{path}.services", errors)
+
+
+@sized_cache(4 * SERVICES_MAX, 4 * SPEC_BYTES_MAX)
+def _has_valid_settings(data: bytes) -> bool:
+    """Return whether a serialized service passes `_settings`. Most of a release's are not new."""
+    errors = FieldErrors()
+    _settings(api.ApplicationService.FromString(data), "", errors)
+    return not errors
+
+
+def _settings(service: api.ApplicationService, path: str, errors: FieldErrors) -> None:
+    """Report the errors that depend on nothing but the service itself."""
+    _process(service, path, errors)
+    _lifetime(service, path, errors)
+    _preparation(service, path, errors)
+    _pod(service, path, errors)
+    _runtime_options(service, path, errors)
 
 
 def _items(

@@ -9,7 +9,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
 from holdfast.api.messages import copy_of
@@ -17,10 +17,11 @@ from holdfast.api.objects import completion, rollouts
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.pods import runtime_options, sysctls
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
-from holdfast.applications.compiler import CompileFacts, compile_application
+from holdfast.applications.compiler import CompileFacts
 from holdfast.applications.model import descriptions, objects, templates
 from holdfast.applications.model.names import CLAIM, WORKLOADS, ObjectName
 from holdfast.applications.model.records import RecordedObject, ReleaseRecord
+from holdfast.applications.planner.compile_cache import CompileCache, DescribedObjects
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService
@@ -32,20 +33,13 @@ RecordedObjects = Mapping[ObjectName, RecordedObject]
 _Part = tuple[str, bool]
 """A service, and whether these are the objects that decide its pods, or those that lead to them."""
 
+_SOURCES = ("ConfigMap", "Secret")
 _HEALTHY = descriptions.DependencyCondition.HEALTHY
 _POLICY = (
     *(rollouts.AUTO_ROLLBACK, rollouts.PROGRESS_DEADLINE, rollouts.ROLLBACK_WINDOW),
     STABLE_HOSTNAMES,
 )
 """The annotations that a service gets whenever it is deployed, because they restart no pod."""
-
-
-class DescribedObjects(NamedTuple):
-    """The objects of a description, with the compiler's warnings and errors."""
-
-    objects: dict[ObjectName, RecordedObject]
-    warnings: Sequence[str] = ()
-    errors: Sequence[str] = ()
 
 
 def facts_of(observed: ObservedApplication, previous: ReleaseRecord | None) -> CompileFacts:
@@ -69,10 +63,14 @@ def facts_of(observed: ObservedApplication, previous: ReleaseRecord | None) -> C
 
 
 def describe_objects(
-    description: Description, sources: Sequence[ReleaseRecord], facts: CompileFacts
+    description: Description,
+    sources: Sequence[ReleaseRecord],
+    facts: CompileFacts,
+    cache: CompileCache | None = None,
 ) -> DescribedObjects:
     """Return a description's objects. Each service's come from the first source that has it."""
-    compiled = _compile(description, facts)
+    cache = cache or CompileCache()
+    compiled = cache.compile(description, facts)
     if compiled.errors:
         return compiled
     result = dict(compiled.objects)
@@ -80,11 +78,11 @@ def describe_objects(
         comparable = _with_plain_words(source.description, description)
         comparable = _with_new_settings(comparable, description)
         comparable = descriptions.with_salt(comparable, description.values.salt)
-        earlier = _compile(_with_resolutions(comparable, description), facts).objects
-        for part in _unchanged_parts(earlier, compiled.objects, source.objects):
-            result = {key: each for key, each in result.items() if _part_of(each) != part}
-            for key in _with_sources(source.objects, part):
-                result[key] = _with_policy(source.objects[key], compiled.objects, facts.selected)
+        earlier = cache.compile(_with_resolutions(comparable, description), facts).objects
+        unchanged = _unchanged_parts(earlier, compiled.objects, source.objects)
+        result = {key: each for key, each in result.items() if _part_of(each) not in unchanged}
+        for key in _with_sources(source.objects, unchanged):
+            result[key] = _with_policy(source.objects[key], compiled.objects, facts.selected)
         for key, each in compiled.objects.items():
             is_shared = not each.service and key[0] != CLAIM and key in source.objects
             if is_shared and earlier.get(key) == each:
@@ -100,15 +98,6 @@ def holds_data(tree: Tree) -> bool:
     metadata = tree["metadata"]
     is_variables = holds_variables(metadata["name"], metadata.get("labels", {}))
     return bool(tree["kind"] == CLAIM or (tree["kind"] == "Secret" and is_variables))
-
-
-def _compile(description: Description, facts: CompileFacts) -> DescribedObjects:
-    compiled = compile_application(description, facts)
-    recorded = {
-        key: RecordedObject(objects.tree_of(message), compiled.services.get(key, ""))
-        for key, message in compiled.objects.items()
-    }
-    return DescribedObjects(recorded, compiled.warnings, compiled.errors)
 
 
 def _with_resolutions(earlier: Description, description: Description) -> Description:
@@ -215,23 +204,29 @@ def _unchanged_parts(
 ) -> set[_Part]:
     """Return the parts whose objects, and all that their pods read, are the same in both."""
     differing = {key for key in {*earlier, *compiled} if earlier.get(key) != compiled.get(key)}
-    changed = {_part_of(side[key]) for side in (earlier, compiled) for key in differing & {*side}}
+    changed = {
+        _part_of(side[key]) for side in (earlier, compiled) for key in differing & side.keys()
+    }
     for each in compiled.values():
         sources = objects.sources_of(each.tree).keys()
         # The services in one pod change together.
         if _part_of(each) in changed or differing & sources:
-            changed |= {_part_of(each), *(_part_of(compiled[key]) for key in sources & {*compiled})}
+            changed |= {
+                _part_of(each),
+                *(_part_of(compiled[key]) for key in sources if key in compiled),
+            }
     # New pods may have other labels and ports.
     changed |= {(service, False) for service, _ in changed}
     parts = {*map(_part_of, compiled.values())} & {*map(_part_of, recorded.values())}
     return {part for part in parts - changed if part[0]}
 
 
-def _with_sources(recorded: RecordedObjects, part: _Part) -> set[ObjectName]:
-    """Return the objects of a part, and the shared ones that it reads."""
-    own = {key for key, each in recorded.items() if _part_of(each) == part}
-    read = {source for key in own for source in objects.sources_of(recorded[key].tree)}
-    return own | {key for key in read & recorded.keys() if not recorded[key].service}
+def _with_sources(recorded: RecordedObjects, parts: Container[_Part]) -> list[ObjectName]:
+    """Return the objects of some parts, and the shared ones that they read."""
+    own = [key for key, each in recorded.items() if _part_of(each) in parts]
+    shared = {key for key, each in recorded.items() if not each.service and key[0] in _SOURCES}
+    trees = (recorded[key].tree for key in own) if shared else ()
+    return [*own, *sorted(shared & {key for tree in trees for key in objects.sources_of(tree)})]
 
 
 def _with_policy(

@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from holdfast.applications.model.observation import ObservedApplication
     from holdfast.applications.model.records import ObjectChange, PlannedStep, ReleaseBasis
     from holdfast.applications.planner.compilation import RecordedObjects
+    from holdfast.applications.planner.compile_cache import CompileCache
     from holdfast.applications.planner.fallbacks import ReleaseFallback
     from holdfast.applications.planner.object_changes import WantedChanges
 
@@ -111,6 +112,7 @@ def plan(
     described: transitions.NextDescription,
     basis: ReleaseBasis,
     observed: ObservedApplication,
+    cache: CompileCache | None = None,
 ) -> ReleasePlan:
     """Return the plan of a release. Raises one ApiError with everything that must change."""
     description = described.description
@@ -137,7 +139,7 @@ def plan(
     )
 
     sources = [record for record in (basis.previous, basis.target) if record is not None]
-    compiled = compilation.describe_objects(description, sources, _compile_facts(inputs))
+    compiled = compilation.describe_objects(description, sources, _compile_facts(inputs), cache)
     if errors := [*volumes.errors, *compiled.errors]:
         raise refusals.error_of(errors)
     if policy.reports_compiler_warnings:
