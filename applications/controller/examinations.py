@@ -53,7 +53,7 @@ its release is unfinished, which it is for as long as it is examined."""
 _Result = TypeVar("_Result")
 
 
-class RecordingView:
+class ExaminedView:
     """A `ClusterView` that can tell whether its reads would still have the same results."""
 
     def __init__(self, view: ClusterView) -> None:
@@ -106,7 +106,7 @@ class WorkloadExamination:
         since: float,
         now: float,
     ) -> None:
-        self._view, self._since, self._now = RecordingView(view), since, now
+        self._view, self._since, self._now = ExaminedView(view), since, now
         # The context caches reads, so one that workloads shared would hide them from the view.
         self._context = context_of(self._view, since, now)
         self.workload = released_workloads.load(self._view, entry, services)
