@@ -27,6 +27,7 @@ from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.applications.controller import authorship, release_writes, surroundings
 from holdfast.applications.model import kinds, names, previews, records, validation
 from holdfast.applications.planner import planner
+from holdfast.applications.planner.compile_cache import CompileCache
 from holdfast.control.audit import recording
 from holdfast.control.rpc.interceptors import client_streaming_handler
 from holdfast.system.process import concurrency
@@ -49,6 +50,7 @@ class PlanService:
     def __init__(self, cache: Cache, rpc: RpcGuards) -> None:
         self._cache, self._rpc = cache, rpc
         self._calls = Counter[str]()
+        self._compiled = CompileCache()
         self._turn = asyncio.Lock()
 
     def handler(self) -> ServiceHandler:
@@ -67,7 +69,7 @@ class PlanService:
             request = await self._receive(parts, caller)
             async with self._turn:
                 self._authorize(request.namespace, caller)  # It may have waited for a while.
-                work = asyncio.to_thread(_planning(self._cache, request))
+                work = asyncio.to_thread(_planning(self._cache, self._compiled, request))
                 return await concurrency.uninterrupted(work)
 
     @contextmanager
@@ -106,7 +108,9 @@ class PlanService:
         authorship.authorize(self._cache, caller, namespace, [("list", r, "") for r in _READ])
 
 
-def _planning(view: Cache, request: ReleasePlanRequest) -> Callable[[], ReleasePlanReply]:
+def _planning(
+    view: Cache, compiled: CompileCache, request: ReleasePlanRequest
+) -> Callable[[], ReleasePlanReply]:
     """Read what a plan needs from the cache, and return the function that makes it in a thread."""
     namespace, application = request.namespace, request.spec.application
     release = ApplicationRelease(spec=request.spec)
@@ -124,7 +128,7 @@ def _planning(view: Cache, request: ReleasePlanRequest) -> Callable[[], ReleaseP
             others = {key: each for key, each in observed.others.items() if key != journal}
             observed = replace(observed, others=others)
         basis = records.load_basis(release.spec, history, secrets)
-        return planner.preview(release, _values_of(request), basis, observed)
+        return planner.preview(release, _values_of(request), basis, observed, compiled)
 
     def reply() -> ReleasePlanReply:
         _validate(release)

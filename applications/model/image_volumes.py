@@ -150,7 +150,10 @@ def _own_mounts(spec: ApplicationSpec, service: ApplicationService) -> list[Serv
 
 
 def _needs_volume(service: ApplicationService, path: str) -> bool:
-    """A mount above the path is not enough, because the runtime hides that part of it."""
+    """Return whether a VOLUME of a service's image has no mount yet, and is no scratch space.
+
+    A mount above the path is not enough, because the runtime hides that part of it.
+    """
     scratch = tuple(f"{mount.path}/" for mount in service.mounts if mount.HasField("scratch"))
     is_disposable = path.startswith(scratch)
     return not is_disposable and path not in _mounted(service)

@@ -102,7 +102,10 @@ def _follows(
     other: ApplicationService,
     upgraded: Container[str],
 ) -> bool:
-    """Another version of a ready-made database may convert its files, so nobody guesses that."""
+    """Return whether a service takes the image of its counterpart in the other environment.
+
+    Another version of a ready-made database may convert its files, so nobody guesses that.
+    """
     if service.image == other.image or service.HasField("build") or other.HasField("build"):
         return service.HasField("build") == other.HasField("build")
     is_same_program = image_repository(service.image) == image_repository(other.image)

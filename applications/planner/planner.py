@@ -1,7 +1,7 @@
 """The planner, which turns a description, the previous release and the live objects into steps.
 
-The leader calls `transitions.next_description`, resolves the images, and then calls `plan`. A
-client calls `preview`, for a dry run and to refuse a mistake before it builds.
+The leader calls `transitions.next_description`, resolves the images, and then calls `plan`. For
+a dry run, it calls `preview`.
 
 A plan is made in these stages, each of which has a module:
 
@@ -98,13 +98,14 @@ def preview(
     values: ApplicationValues,
     basis: ReleaseBasis,
     observed: ObservedApplication,
+    cache: CompileCache,
 ) -> ReleasePlan:
     """Return the plan that a request would get if its new images declared nothing.
 
     Its description must have its defaults. Raises ApiError.
     """
     described = transitions.next_description(release.spec, values, basis, observed)
-    return plan(release, described, basis, observed)
+    return plan(release, described, basis, observed, cache)
 
 
 def plan(

@@ -139,7 +139,7 @@ class _PlannedServices:
         yield from self._volumes(service)
 
     def _volumes(self, service: ApplicationService) -> Iterator[str]:
-        """A volume is named by its path, because Holdfast has made up the names of some."""
+        """Yield what happens to its volumes, by path, because Holdfast has made up some names."""
         for mount in service.mounts:
             claim = self._get((names.CLAIM, mount.volume))
             if claim.before is None and claim.after is not None:

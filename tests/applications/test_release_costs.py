@@ -11,6 +11,7 @@ from holdfast.applications.model import stored_variables
 from holdfast.applications.model.observation import ObservedApplication
 from holdfast.applications.model.records import ReleaseBasis, ReleasePhase
 from holdfast.applications.planner import planner
+from holdfast.applications.planner.compile_cache import CompileCache
 from tests.support.releases import Shop, describe
 
 
@@ -44,7 +45,8 @@ def calls_of(function, *arguments):
 def dry_run(count):
     description, release = describe(project(count)), ApplicationRelease()
     release.spec.description.CopyFrom(description.spec)
-    planner.preview(release, description.values, ReleaseBasis(), ObservedApplication("default"))
+    observed = ObservedApplication("default")
+    planner.preview(release, description.values, ReleaseBasis(), observed, CompileCache())
 
 
 def store(count):
