@@ -235,7 +235,10 @@ class BindMounts:
             self._mount_stored(service, bind, folder, root)
 
     def _asks_to_write(self, bind: BindMount) -> bool:
-        """A single file becomes a volume only with an explicit `rw`."""
+        """Return whether a bind mount is meant to be written to.
+
+        A single file becomes a volume only with an explicit `rw`.
+        """
         if bind.read_only is None:
             return not (self._files.is_file(bind.source) or self._promoted_files(bind))
         return not bind.read_only

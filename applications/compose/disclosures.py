@@ -56,7 +56,10 @@ def _add_labels(
     annotations: MutableMapping[str, str],
     published: Mapping[str, str],
 ) -> None:
-    """A text that is already `published` stays, so that storing a variable replaces no pod."""
+    """Add labels to a spec, unless their names are invalid or they would disclose a value.
+
+    A text that is already `published` stays, so that storing a variable replaces no pod.
+    """
     for name, text in given.items():
         used = dict(_references(text))
         hidden = [each for each in used if each in stored and published.get(name) != text]

@@ -31,7 +31,10 @@ def describe(service: ServiceReading, writer: TemplateWriter) -> None:
 def _describe_pre_start(
     service: ServiceReading, key: str, hook: Tree, writer: TemplateWriter
 ) -> None:
-    """A hook has what it does not state from its service."""
+    """Add a `pre_start` hook to a service's spec.
+
+    A hook has what it does not state from its service.
+    """
     model, spec = service.model, service.spec.preStart.add()
     entrypoint, command = program_of(model | {k: v for k, v in hook.items() if v is not None})
     spec.entrypoint.extend(writer.words(entrypoint))

@@ -56,7 +56,10 @@ class ImageSubstitution:
 
 
 def _optional(value: object) -> object:
-    """Nothing is built, so an argument without a value is only one that differs."""
+    """Return a tree in which no variable is required.
+
+    Nothing is built, so an argument without a value is only one that differs.
+    """
     if isinstance(value, dict):
         return {key: _optional(each) for key, each in value.items()}
     if isinstance(value, list):

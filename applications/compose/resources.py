@@ -102,5 +102,8 @@ def _describe_gpus(service: ServiceReading, key: str, request: Tree) -> None:
 
 
 def _stop_first(service: ServiceReading) -> None:
-    """A new pod could not get a device that the old one holds. `update_config` overrides this."""
+    """Make a service stop its old pod first.
+
+    A new pod could not get a device that the old one holds. `update_config` overrides this.
+    """
     service.spec.update.order = descriptions.STOP_FIRST

@@ -247,7 +247,10 @@ def _has_only_workers(reading: ProjectReading, name: str) -> bool:
 
 
 def _web_ports(name: str, service: Tree) -> list[_WebPort]:
-    """A port that also takes UDP is one of DNS, calls or file sharing, unless it is for HTTP/3."""
+    """Return the ports of a service on which it may serve HTTP.
+
+    A port that also takes UDP is one of DNS, calls or file sharing, unless it is for HTTP/3.
+    """
     entries = service.get("ports", ())
     udp = {each["target"] for each in entries if each.get("protocol") == "udp"} - {443}
     exposed = (parse_port(text.removesuffix("/tcp")) for text in service.get("expose", ()))
@@ -295,7 +298,10 @@ def _served(name: str, service: Tree, given: Tree) -> Tree:
 
 
 def _choose_port(name: str, service: Tree, ports: Sequence[_WebPort]) -> int:
-    """A service with its own HTTPS on 443 comes first: its port 80 may only redirect there."""
+    """Return the port to which the gateway is to send a service's requests.
+
+    A service with its own HTTPS on 443 comes first: its port 80 may only redirect there.
+    """
     ports = [port for port in ports if port.is_public] or ports
     own = parse_port(service.get("environment", {}).get("PORT"))
     numbers = [*dict.fromkeys(port.number for port in ports)]

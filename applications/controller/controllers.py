@@ -279,7 +279,10 @@ def _earliest(*times: float | None) -> float | None:
 
 
 def _queue_position(entry: CacheEntry[ApplicationRelease]) -> tuple[bool, int]:
-    """A request that a rollback repeats is older than all that wait."""
+    """Return the key by which an application's waiting releases are sorted.
+
+    A request that a rollback repeats is older than all that wait.
+    """
     repeats = entry.message.metadata.annotations.get(REPEATS, "")
     return (False, int(repeats)) if repeats.isdecimal() else (True, entry.created)
 

@@ -170,7 +170,10 @@ class CrashWatch:
         crash: ContainerCrash,
         others: Iterator[tuple[ReleasedWorkload, bool]],
     ) -> bool:
-        """`others` has the release's other workloads, and whether each has crashed itself."""
+        """Return whether something other than the release explains a crash.
+
+        `others` has the release's other workloads, and whether each has crashed itself.
+        """
         if crash.status.lastState.terminated.reason in ("OOMKilled", "StartError"):
             return False
         least = ServiceNeed.POSSIBLE

@@ -218,7 +218,10 @@ class Execution:
         return previous_writers.find(self._view, self._namespace, waiting)
 
     def _has_stopped(self, step: PlannedStep) -> bool:
-        """A ReplicaSet that has not been scaled yet may be about to create a pod."""
+        """Return whether a step has scaled its workloads down, or has waited long enough.
+
+        A ReplicaSet that has not been scaled yet may be about to create a pod.
+        """
         return self._now >= self._since + previous_writers.STOP_MARGIN_S or all(
             previous_writers.is_scaled_down(self._view, entry)
             for entry in filter(None, map(self._live, step.awaited))

@@ -118,7 +118,10 @@ def _newest_release(context: DiagnosisContext, entry: CacheEntry) -> Application
 
 
 def _note_failure(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
-    """The Application has the problem, so that there is one alert. Its Deployments mention it."""
+    """Mention on a Deployment that its application's last release has failed.
+
+    The Application has the problem, so that there is one alert. Its Deployments mention it.
+    """
     release = _newest_release(context, entry)
     if release and records.was_rolled_back(release) and _has_failed_lately(release, context.now):
         diagnosis.note("ReleaseFailed", records.describe_failure(release), _advice(release))

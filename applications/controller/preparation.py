@@ -244,7 +244,10 @@ def _add_remarks(status: ApplicationReleaseStatus, plan: planner.ReleasePlan) ->
 
 
 def _salt_of(request: ApplicationReleaseSpec, secrets: records.SecretsByName) -> bytes:
-    """The uid of a Secret is random, and only those who may read its values know it."""
+    """Return the salt for the digests of a request's values.
+
+    The uid of a Secret is random, and only those who may read its values know it.
+    """
     sources = (*request.valueSecrets, request.description.valuesFrom)
     return next((secrets[name].metadata.uid.encode() for name in sources if name in secrets), b"")
 

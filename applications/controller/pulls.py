@@ -263,7 +263,10 @@ def _request_for(view: ClusterView, image: _Image) -> ImagePullRequest:
 
 
 def _may_pin(service: ApplicationService) -> bool:
-    """The tag of a build comes from its contents, and what is never pulled has only its tag."""
+    """Return whether a service's pods may name its image by digest.
+
+    The tag of a build comes from its contents, and what is never pulled has only its tag.
+    """
     return not service.HasField("build") and service.imagePullPolicy != "Never"
 
 

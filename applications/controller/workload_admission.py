@@ -60,7 +60,10 @@ def _release_in_effect(view: RegistryView, workload: Deployment) -> ApplicationR
 
 
 def _restart_schedule(new: CronJob, old: CronJob | None, context: RequestContext) -> None:
-    """As with cron, a task that is resumed or given another time waits for its next turn."""
+    """Start a task's schedule anew if it is resumed or changed.
+
+    As with cron, a task that is resumed or given another time waits for its next turn.
+    """
     if old is None or application_in(new.metadata.labels) is None:
         return
     is_moved = (new.spec.schedule, new.spec.timeZone) != (old.spec.schedule, old.spec.timeZone)

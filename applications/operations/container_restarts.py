@@ -69,7 +69,10 @@ async def _gather(restarts: Iterable[Coroutine[None, None, bool]]) -> list[bool]
 async def _restart(
     application: ApplicationClient, service: DeployedService, pods: Sequence[Pod]
 ) -> bool:
-    """The Operation ends only once the pods are ready, for which Compose does not wait."""
+    """Restart a service in all its pods at once, and return whether it has started again.
+
+    The Operation ends only once the pods are ready, for which Compose does not wait.
+    """
     created = await _create(application, service, pods, len(pods), _START_S)
     async with (
         in_background(_until_started(application, service, pods)) as started,

@@ -394,7 +394,10 @@ async def _load(
 
 
 def _is_in_the_way(release: ApplicationRelease, *, only_stops: bool) -> bool:
-    """A release that hands a volume over decides itself when its writers stop and start."""
+    """Return whether an operation must wait for a release.
+
+    A release that hands a volume over decides itself when its writers stop and start.
+    """
     status = release.status
     if status.phase not in (ReleasePhase.RELEASING, ReleasePhase.ROLLING_BACK):
         return False
@@ -563,7 +566,10 @@ async def _start(
 
 
 async def _wait_for_previous_writers(deployed: _Deployed, idle: Sequence[DeployedService]) -> None:
-    """A Deployment that is scaled up does not wait for the pods that it is still stopping."""
+    """Wait until the services that write to volumes have no pods left.
+
+    A Deployment that is scaled up does not wait for the pods that it is still stopping.
+    """
     writers = [
         each
         for each in idle

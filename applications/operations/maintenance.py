@@ -115,7 +115,10 @@ async def _ingresses(application: ApplicationClient) -> list[Ingress]:
 
 
 async def _check_served(application: ApplicationClient, ingresses: Sequence[Ingress]) -> None:
-    """Another controller would ignore the annotation, and go on serving the application."""
+    """Raise ApiError unless the built-in gateway serves all of these Ingresses.
+
+    Another controller would ignore the annotation, and go on serving the application.
+    """
     with tolerating(Reason.FORBIDDEN):
         own = classes.served_classes(
             (await application.client.list(classes.INGRESS_CLASSES)).objects
@@ -126,7 +129,10 @@ async def _check_served(application: ApplicationClient, ingresses: Sequence[Ingr
 
 
 def _check_opened(application: ApplicationClient, ingress: Ingress) -> None:
-    """The gateway cannot answer on a connection that it passes on unopened."""
+    """Raise ApiError for an Ingress whose service serves HTTPS itself.
+
+    The gateway cannot answer on a connection that it passes on unopened.
+    """
     from holdfast.api.features.gateway.ingress.annotations import parse_options
 
     if parse_options(ingress).passthrough:

@@ -197,5 +197,8 @@ def _preference(pod: Pod) -> tuple[bool, bool, str]:
 
 
 def _pod_selector(application: ApplicationClient) -> str:
-    """A site's pods have only the name of their workload as a label."""
+    """Return a label selector that matches at least the application's pods.
+
+    A site's pods have only the name of their workload as a label.
+    """
     return names.SITE_LABEL if application.is_site else application.selector

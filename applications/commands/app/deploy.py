@@ -342,7 +342,10 @@ def _is_project(
 
 @contextlib.contextmanager
 def _naming_the_override(loading: loader.LoadOptions) -> Iterator[None]:
-    """Some ready-made files are complete only with the override file, which a deploy leaves out."""
+    """Mention the override file in an error that it might end.
+
+    Some ready-made files are complete only with the override file, which a deploy leaves out.
+    """
     try:
         yield
     except ApiError as error:

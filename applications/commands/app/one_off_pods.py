@@ -104,7 +104,10 @@ async def start(application: ApplicationClient, pod: Pod, options: OneOffOptions
 
 
 async def _until_started(application: ApplicationClient, created: Pod | Job) -> Pod:
-    """A command that has failed to start must not run later, so its pod is deleted."""
+    """Return the pod of a one-off command once it has started.
+
+    A command that has failed to start must not run later, so its pod is deleted.
+    """
     from holdfast.cli import interactive
 
     try:

@@ -141,7 +141,10 @@ class PromotedSource:
             )
 
     def _site_flags(self) -> SiteFlags:
-        """A Procfile is part of the code, so its commands come along."""
+        """Return the flags that describe the destination like the promoted site.
+
+        A Procfile is part of the code, so its commands come along.
+        """
         source = self.promoted.description
 
         def words(service: str, templates: Sequence[str]) -> list[str]:
@@ -309,5 +312,5 @@ def _place_of(target: ApplicationTarget) -> str:
 
 
 def _report_push(summary: str) -> None:
-    """Only a folder that the origin does not mount is sent."""
+    """Print what was pushed. Only a folder that the origin does not mount is sent."""
     click.echo(summary, err=True)

@@ -36,7 +36,10 @@ _ID_BYTES_MAX = 4 << 10
 async def root_runner(
     cluster: ApplicationClient, container: ProjectContainer
 ) -> ContainerCommandRunner:
-    """Docker copies as root. Where that is not possible, the container's own user does."""
+    """Return a runner of commands in a container, as root if that is possible.
+
+    Docker copies as root. Where that is not possible, the container's own user does.
+    """
     with tolerating(Reason.FORBIDDEN, Reason.NOT_BUILT):
         runner = _runner(cluster, container, ExecOverrides(user="0"))
         await runner.run("test", "-d", "/")
@@ -131,7 +134,10 @@ def _pack(files: Mapping[str, str], owner: tuple[int, int], stream: IO[bytes]) -
 
 
 def _add_file(archive: tarfile.TarFile, member: tarfile.TarInfo, source: Path) -> None:
-    """The header has the size, so it takes a copy of a file that an editor may be writing."""
+    """Add a local file to an archive.
+
+    The header has the size, so it takes a copy of a file that an editor may be writing.
+    """
     with source.open("rb") as file, tempfile.SpooledTemporaryFile(_SPOOL_BYTES) as copy:
         while data := file.read(_SPOOL_BYTES):
             member.size += copy.write(data)

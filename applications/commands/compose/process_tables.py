@@ -34,7 +34,10 @@ def parse(output: str, now: float) -> list[dict[str, str]]:
 
 
 def _row(pid: str, files: dict[str, str], now: float) -> dict[str, str]:
-    """The numbers of the fields are those in proc_pid_stat(5)."""
+    """Return the columns of one process.
+
+    The numbers of the fields are those in proc_pid_stat(5).
+    """
     head, _, rest = files[f"{pid}/stat"].rpartition(") ")
     fields = dict(enumerate(rest.split(), 3))
     cpu_s = (int(fields[14]) + int(fields[15])) // _TICKS_PER_S

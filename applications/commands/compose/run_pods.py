@@ -133,7 +133,10 @@ async def _volume(
 
 
 async def _create_claim(cluster: ApplicationClient, name: str) -> None:
-    """As in Docker, a volume that is missing is created, and stays until someone deletes it."""
+    """Create a claim unless it exists.
+
+    As in Docker, a volume that is missing is created, and stays until someone deletes it.
+    """
     with tolerating(Reason.NOT_FOUND):
         await cluster.client.get(claims.CLAIMS, name, cluster.namespace)
         return
@@ -169,7 +172,10 @@ async def set_user(cluster: ApplicationClient, pod: Pod, wanted: str) -> None:
 
 
 async def _read_accounts(cluster: ApplicationClient, model: Pod) -> accounts.UserDatabase:
-    """A pod can name its user only by number. Another pod looks it up in the mounted image."""
+    """Return the users and groups of an image.
+
+    A pod can name its user only by number. Another pod looks it up in the mounted image.
+    """
     (container,) = model.spec.containers
     script = f"cat /image/etc/passwd; echo; echo '{_SEPARATOR}'; cat /image/etc/group"
     reader = Container(name="accounts", image=names.TOOLS_IMAGE, command=["sh", "-c", script])

@@ -122,7 +122,10 @@ async def _apply_files(
 async def _treat_orphans(
     selection: ServiceSelection, project: ComposeProject, *, removes: bool
 ) -> None:
-    """The pods of earlier commands pile up, and keep their volumes in use."""
+    """Remove the project's orphans if that was asked for, or else warn of ended ones.
+
+    The pods of earlier commands pile up, and keep their volumes in use.
+    """
     cluster, snapshot = selection.cluster, selection.snapshot
     if removes or project.is_set("COMPOSE_REMOVE_ORPHANS"):
         await teardown.remove_ended_one_offs(cluster, snapshot)

@@ -276,7 +276,7 @@ def _reporting(verb: str, services: Iterable[str]) -> Iterator[None]:
 
 
 def _existing_files(rule: WatchRule) -> list[tuple[WatchRule, str]]:
-    """A missing path must not be taken for a deletion."""
+    """Return the files that a rule covers now. A missing path must not be taken for a deletion."""
     return file_events.covered([rule], filter(os.path.lexists, [rule.path]))
 
 

@@ -224,4 +224,7 @@ def _unnamed(outline: ProjectOutline) -> ApiError:
 
 
 def _ignore(_warning: str) -> None:
-    """A command that uses the services loads the project, which prints the warnings."""
+    """Drop a warning.
+
+    A command that uses the services loads the project, which prints the warnings.
+    """

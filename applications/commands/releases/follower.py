@@ -247,7 +247,10 @@ class ReleaseFollower:
             self._plan_stream = ""
 
     def _turn_to_earlier(self) -> None:
-        """A repeated command has the result of the release that the first one has begun."""
+        """Follow the unfinished release before this one instead, if there is one.
+
+        A repeated command has the result of the release that the first one has begun.
+        """
         earlier = next(reversed(records.history(self._others)), None)
         if earlier is None or self.requested.spec.options.unwatched:
             return

@@ -119,7 +119,10 @@ async def wait_until_ready(
 
 
 def _is_interactive() -> bool:
-    """A CI job must learn of a rollback, also where its runner gives it a terminal."""
+    """Return whether a person is watching the command.
+
+    A CI job must learn of a rollback, also where its runner gives it a terminal.
+    """
     is_ci = os.environ.get("CI", "").lower() not in ("", "0", "false")
     return sys.stdout.isatty() and sys.stderr.isatty() and not is_ci
 
@@ -226,7 +229,10 @@ def _print_result(follower: ReleaseFollower, shortcoming: str) -> str:
 
 
 def _has_succeeded(release: ApplicationRelease) -> bool:
-    """A release that has only written its objects says nothing about whether they work."""
+    """Return whether a release has succeeded, and has shown that its pods work.
+
+    A release that has only written its objects says nothing about whether they work.
+    """
     rollouts = (step for step in release.status.steps if step.purpose != StepPurpose.STOP)
     has_waited = any(item.awaited for step in rollouts for item in step.objects)
     is_proven = has_waited or not release.spec.options.unwatched

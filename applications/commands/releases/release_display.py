@@ -119,7 +119,10 @@ class CommandLog:
         await cancel_and_wait(self._task)
 
     async def _follow(self) -> None:
-        """It outlasts a lost leader. `finish` reports any other error."""
+        """Print the log until it is cancelled.
+
+        It outlasts a lost leader. `finish` reports any other error.
+        """
         while True:
             try:
                 await self._read(follows=True)

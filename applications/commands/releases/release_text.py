@@ -165,6 +165,6 @@ def to_json(
 
 
 def _service_json(change: ServiceChange) -> dict[str, object]:
-    """Every field is there, also if it is empty."""
+    """Return the change of a service as JSON. Every field is there, also if it is empty."""
     values = {field.name: getattr(change, field.name) for field in change.DESCRIPTOR.fields}
     return {name: value if isinstance(value, str) else [*value] for name, value in values.items()}

@@ -202,7 +202,10 @@ class ProjectSource:
             raise invalid(key, f'there is no node "{nodes[0]}"; {hint}')
 
     def _with_left_out(self, spec: ApplicationSpec, state: DeployedState) -> ApplicationSpec:
-        """A service that is not selected may start later, and share the files of those that are."""
+        """Return the spec of all services, or `spec` if the others cannot be described.
+
+        A service that is not selected may start later, and share the files of those that are.
+        """
         if self.left_out:
             everything = self._describe_options(state)._replace(services=[*self._project.services])
             with contextlib.suppress(ApiError):

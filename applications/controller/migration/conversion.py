@@ -192,7 +192,10 @@ def convert(old: OldApplication, now: float) -> ApplicationWrites:
 
 
 def _fit_one_commit(intents: Sequence[Intent]) -> bool:
-    """The managed fields may be as large as their object."""
+    """Return whether some writes are small enough for one atomic commit.
+
+    The managed fields may be as large as their object.
+    """
     return 2 * sum(each.message.ByteSize() for each in intents) <= ATOMIC_BYTES_MAX * 0.9
 
 

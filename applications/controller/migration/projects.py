@@ -265,7 +265,10 @@ class _ProjectReader:
 
 
 def _is_service(workload: ServiceWorkload) -> bool:
-    """A Job that was started by hand has the labels of its task, but another name."""
+    """Return whether a workload runs a service of the project.
+
+    A Job that was started by hand has the labels of its task, but another name.
+    """
     containers = shared_pods.containers_of(template_of(workload))
     label, container = next(iter(containers.items()))
     return bool(label) and container.name == workload.metadata.name
@@ -306,7 +309,10 @@ def _read_lifetime(service: api.ApplicationService, workload: ServiceWorkload) -
 
 
 def _read_strategy(service: api.ApplicationService, deployment: Deployment) -> None:
-    """A service with hosts overlapped by default, so its strategy does not show a request."""
+    """Describe how a Deployment replaces its pods.
+
+    A service with hosts overlapped by default, so its strategy does not show a request.
+    """
     strategy = deployment.spec.strategy
     services.read_update(service.update, deployment.metadata.annotations)
     if strategy.type == "Recreate":
@@ -339,7 +345,10 @@ def _read_pod(settings: api.ServicePod, template: core.PodTemplateSpec) -> None:
 
 
 def _read_guest(guest: api.ApplicationService, owner: _Member) -> None:
-    """The settings of a shared pod cannot be told apart, so its owner has them all."""
+    """Describe a service that runs in the pod of another.
+
+    The settings of a shared pod cannot be told apart, so its owner has them all.
+    """
     guest.networkMode = descriptions.GUEST_MODE + owner.service.name
     guest.pod.terminationGracePeriodSeconds = 0
     if owner.service.HasField("replicas"):

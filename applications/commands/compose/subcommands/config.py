@@ -81,7 +81,10 @@ def _list(project: ComposeProject, selected: Sequence[str], listing: str) -> lis
 
 
 def _variables_text(form: str | None) -> str:
-    """It does not load the project, which fails while a required variable has no value."""
+    """Return the listing of the variables to which the files refer.
+
+    It does not load the project, which fails while a required variable has no value.
+    """
     options, files, trees = targets.load_options(), LocalFiles(), []
     if (outline := loader.outline(options, files, WarningPrinter().warn)) is None:
         raise loader.missing_file(options)

@@ -103,7 +103,10 @@ def _key(service: Tree) -> tuple[str, str, bool]:
 
 
 def _may_skip(service: Tree) -> bool:
-    """Only an explicit "missing" spares a present image, and never one whose tag is `latest`."""
+    """Return whether an image that a node has need not be pulled again.
+
+    Only an explicit "missing" spares a present image, and never one whose tag is `latest`.
+    """
     is_latest = names.image_name(service["image"]).endswith(":latest")
     return service.get("pull_policy") == "missing" and not is_latest
 

@@ -45,7 +45,10 @@ def command(target: ClusterTarget, wanted: Sequence[str], *, down_project: bool)
 
 
 async def _wait(selection: ServiceSelection) -> int:
-    """A container that is restarted has exited too. Replicas that have ended count if none runs."""
+    """Wait until the containers have exited, and return the last exit code.
+
+    A container that is restarted has exited too. Replicas that have ended count if none runs.
+    """
     present = [each for each in selection.containers() if each.pod]
     running = [each for each in present if each.state is not DockerState.EXITED]
     if not (awaited := running or [each for each in present if each.number]):
