@@ -1,7 +1,8 @@
 """The checks that make up each Pod Security level in each Kubernetes version.
 
 Checks for things that Holdfast does not support are omitted: Windows options, and the seccomp
-annotations of versions before 1.19. The check of runtime options is Holdfast's own.
+annotations of versions before 1.19. The checks of runtime options and of volume fills are
+Holdfast's own.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -63,6 +64,8 @@ _RESTRICTED = (
     _Row("runAsUser", 23, restricted.check_run_as_user),
     _Row("runAsUser", 35, _relaxed(restricted.check_run_as_user)),
     _Row("seccompProfile_restricted", 19, restricted.check_seccomp, "seccompProfile_baseline"),
+    _Row("volumeFills", 0, restricted.check_volume_fills),
+    _Row("volumeFills", 35, _relaxed(restricted.check_volume_fills)),
 )
 
 

@@ -9,6 +9,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+from holdfast.api.objects.pods import runtime_options
 from holdfast.api.podsecurity import baseline
 from holdfast.api.podsecurity.violations import (
     PodSecurityViolation,
@@ -103,6 +104,14 @@ def check_run_as_user(pod: PodUnderCheck) -> PodSecurityViolation | None:
         return None
     detail = f"{format_subjects(offenders)} must not set runAsUser=0"
     return PodSecurityViolation("runAsUser=0", detail)
+
+
+def check_volume_fills(pod: PodUnderCheck) -> PodSecurityViolation | None:
+    """Forbid Holdfast's own requests to fill volumes, which do what needs a container's root."""
+    if not (keys := sorted(filter(runtime_options.is_fill, pod.metadata.annotations))):
+        return None
+    subjects = format_names("container", [key.partition("/")[2] for key in keys])
+    return PodSecurityViolation("volume fills", f"{subjects} must not have volumes filled as root")
 
 
 def check_seccomp(pod: PodUnderCheck) -> PodSecurityViolation | None:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import requests
+from holdfast.api.objects.pods import volume_fills
 from holdfast.control.planning import candidates
 from holdfast.control.planning.steps import AddNode, DeletePods, FixStep, RelaxRule
 from holdfast.control.scheduler import affinity_terms
@@ -165,6 +166,8 @@ def new_node(table: NodeTable, step: AddNode) -> core.Node:
     """
     like = table.nodes[table.slots[step.like]] if step.like else None
     node = core.Node() if like is None else copy_of(like)
+    if volume_fills.FEATURE not in node.status.declaredFeatures:
+        node.status.declaredFeatures.append(volume_fills.FEATURE)
     node.metadata.name = NEW_NODE
     node.metadata.labels[candidates.HOSTNAME] = NEW_NODE
     node.spec.unschedulable = False

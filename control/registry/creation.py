@@ -25,7 +25,7 @@ from holdfast.api.errors import ApiError, Reason, invalid, not_found
 from holdfast.api.kinds import Kind
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.metadata import validate as validate_metadata
-from holdfast.api.objects.pods import runtime_options, security
+from holdfast.api.objects.pods import runtime_options, security, volume_fills
 from holdfast.api.values import names
 from holdfast.control.registry.drafts import Draft, RequestContext, serialize
 from holdfast.control.registry.intents import Intent
@@ -185,11 +185,16 @@ class CreatePreparer:
         return service_accounts.with_token_volume(pod, is_due=self._is_volume_due)
 
     def _check_runtime_options(self, pod: core.Pod) -> None:
-        """Validate the annotations with runtime options, which a cached spec does not cover."""
+        """Validate the runtime options, which a cached spec does not cover, and a named node."""
         if not runtime_options.are_used(pod):
             return
         errors = FieldErrors()
         runtime_options.validate(pod, "metadata", errors)
+        if pod.spec.nodeName and runtime_options.fills_volumes(pod):
+            node = self._context.view.get("nodes", "", pod.spec.nodeName)
+            if node and volume_fills.FEATURE not in node.message.status.declaredFeatures:
+                reason = "its agent is too old to fill volumes from images"
+                errors.invalid("spec.nodeName", pod.spec.nodeName, reason)
         if errors:
             raise invalid(self._kind.kind, pod.metadata.name, errors)
 

@@ -18,6 +18,8 @@ from typing import TYPE_CHECKING
 import numpy as np
 import numpy.typing as npt
 
+from holdfast.api.objects.pods import volume_fills
+
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
 
@@ -30,8 +32,8 @@ ABSENT = 0
 
 Codes = npt.NDArray[np.int64]
 Slots = npt.NDArray[np.intp]
-NodeClass = tuple[bool, tuple[tuple[str, str, str], ...]]
-"""A node's `unschedulable` flag and its taints."""
+NodeClass = tuple[bool, bool, tuple[tuple[str, str, str], ...]]
+"""A node's `unschedulable` flag, whether it fills volumes, and its taints."""
 
 
 class NodeClasses:
@@ -48,7 +50,8 @@ class NodeClasses:
     def of(self, node: core.Node) -> int:
         """Return the number that identifies a node's class, and assign one to a new class."""
         taints = tuple((taint.key, taint.value, taint.effect) for taint in node.spec.taints)
-        node_class = (node.spec.unschedulable, taints)
+        fills_volumes = volume_fills.FEATURE in node.status.declaredFeatures
+        node_class = (node.spec.unschedulable, fills_volumes, taints)
         number = self._numbers.get(node_class)
         if number is None:
             self.examples.append(node)

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import affinity, taints
+from holdfast.api.objects.pods import volume_fills
 from holdfast.api.objects.requests import PODS
 
 if TYPE_CHECKING:
@@ -29,13 +30,14 @@ UNSCHEDULABLE = "node(s) were unschedulable"
 AFFINITY = "node(s) didn't match Pod's node affinity/selector"
 PORTS = "node(s) didn't have free ports for the requested pod ports"
 TOO_MANY_PODS = "Too many pods"
+OLD_AGENT = "node(s) had an agent too old to fill volumes from images"
 CORDON = core.Taint(key=taints.UNSCHEDULABLE, effect=taints.NO_SCHEDULE)
 """The taint that a cordoned node is treated as having, so that pods can tolerate it."""
 
 
 def static_reason(shape: PodShape, node: core.Node, labels: dict[str, str]) -> str:
     """Return why the node's own state excludes pods of this shape, or "" if it does not."""
-    reason = taint_reason(shape, node)
+    reason = class_reason(shape, node)
     if (
         not reason
         and shape.selects_nodes
@@ -49,6 +51,16 @@ def volume_reason(constraint: NodeConstraint, labels: dict[str, str], name: str)
     """Return the constraint's reason if the node does not satisfy it, and "" otherwise."""
     matches = any(affinity.term_matches(term, labels, name) for term in constraint.terms)
     return "" if matches else constraint.reason
+
+
+def class_reason(shape: PodShape, node: core.Node) -> str:
+    """Return the part of `static_reason` that is the same for all nodes of a node class."""
+    return taint_reason(shape, node) or (OLD_AGENT if is_too_old(shape, node) else "")
+
+
+def is_too_old(shape: PodShape, node: core.Node) -> bool:
+    """Return whether the node's agent would ignore the pods' requests to fill volumes."""
+    return shape.fills_volumes and volume_fills.FEATURE not in node.status.declaredFeatures
 
 
 def taint_reason(shape: PodShape, node: core.Node) -> str:

@@ -97,5 +97,6 @@ def affects_placement(old: core.Node, new: core.Node) -> bool:
         or old.metadata.labels != new.metadata.labels
         or old.status.allocatable != new.status.allocatable
         or old.status.capacity != new.status.capacity
+        or old.status.declaredFeatures != new.status.declaredFeatures
         or old.status.images != new.status.images
     )

@@ -245,7 +245,7 @@ class NodeRanking:
         reasons = [self._code("no such node")]
         taint_scores = [0.0]
         for node in table.node_classes.examples:
-            reasons.append(self._code(filters.taint_reason(shape, node)))
+            reasons.append(self._code(filters.class_reason(shape, node)))
             taint_scores.append(scores.taint_score(shape, node))
         self._reason_codes = np.array(reasons, np.int32)[table.node_class]
         self._jitter = self._rng.random(size) * TIE_BREAK

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import requests, taints
+from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.storage import claims, inline_volumes
 from holdfast.api.values import names
 from holdfast.control.scheduler import affinity_terms
@@ -67,6 +68,8 @@ class PodShape:
     """The claims that they use. Pods with other claims have another shape."""
     drivers: tuple[str, ...] = ()
     """The CSI drivers of the volumes that have no claim."""
+    fills_volumes: bool = False
+    """Whether the node's agent must have `volume_fills.FEATURE`."""
     has_pod_affinity: bool = False
     """Whether the pods have pod affinity, anti-affinity or topology spread constraints."""
     traits: PodTraits | None = None
@@ -107,6 +110,7 @@ class ShapeCache:
         self._by_reserved_resources: OrderedDict[
             tuple[PodShape, tuple[tuple[str, int], ...]], PodShape
         ] = OrderedDict()
+        self._with_fills: OrderedDict[PodShape, PodShape] = OrderedDict()
         self._by_traits: OrderedDict[tuple[PodShape, PodTraits], PodShape] = OrderedDict()
 
     def of(self, pod: core.Pod, owner: str) -> PodShape:
@@ -122,6 +126,11 @@ class ShapeCache:
         key = (owner, spec.SerializeToString(deterministic=True))
         shape = self._by_spec.pop(key, None) or self._read(pod, owner)
         _remember(self._by_spec, key, shape)
+        if runtime_options.fills_volumes(pod):
+            variant = self._with_fills.pop(shape, None)
+            variant = variant or replace(shape, fills_volumes=True)
+            _remember(self._with_fills, shape, variant)
+            shape = variant
         if shape.mounts:
             shape = self._with_claims(shape, pod)
         return self._with_reserved_resources(shape, pod) if was_changed(pod) else shape

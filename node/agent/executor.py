@@ -35,6 +35,7 @@ from holdfast.node.agent.host_ports import HostPortInUseError
 from holdfast.node.agent.overdue_steps import OverdueSteps
 from holdfast.node.agent.policy_gate import PolicyGate
 from holdfast.node.agent.step_reporter import StepReporter
+from holdfast.node.agent.volume_filler import VolumeFiller
 from holdfast.node.dependencies import NodeDependencies
 from holdfast.node.images import ImagePuller, image_volumes, pull_records
 from holdfast.node.machine import events, instructions, restarts
@@ -106,6 +107,7 @@ class InstructionExecutor:
             deps.node_context.data / pull_records.FILE,
             deps.stored_images,
         )
+        self._filler = VolumeFiller(deps, self.images)
         self.steps = StepReporter()
         self.overdue = OverdueSteps()
         self._dependencies = DependencyGate(policies.send) if policies else None
@@ -177,6 +179,12 @@ class InstructionExecutor:
                     machine,
                     lambda text: self._deliver(machine.uid, events.DependenciesPending(text)),
                 )
+        # A copy may take long, so it holds no semaphore, and is not the runtime's fault.
+        if isinstance(instruction, instructions.StartContainer) and (
+            failure := await self._fill_volumes(machine, instruction)
+        ):
+            self._deliver(machine.uid, failure)
+            return
         started_at = self.steps.begin(machine, instruction)
         async with self._semaphore_of(instruction) or contextlib.nullcontext():
             self.overdue.begin(machine.uid, instruction, asyncio.get_running_loop().time())
@@ -278,6 +286,14 @@ class InstructionExecutor:
         record = machine.find(instruction.container.name)
         previous_image = "" if record is None else record.image_ref
         return await self.images.ensure(machine.pod, instruction.container, report, previous_image)
+
+    async def _fill_volumes(
+        self, machine: PodMachine, instruction: instructions.StartContainer
+    ) -> Event | None:
+        def report(event_type: str, reason: str, message: str) -> None:
+            self._writer.record(machine, instructions.RecordPodEvent(event_type, reason, message))
+
+        return await self._filler.prepare(machine, instruction, report)
 
     async def _start(self, machine: PodMachine, instruction: instructions.StartContainer) -> Event:
         def report(message: str) -> None:

@@ -77,9 +77,14 @@ async def release(runtime: Runtime, uid: str, directory: Path) -> None:
     Raises ContainerRuntimeError or OSError.
     """
     for path in await asyncio.to_thread(_paths, directory):
-        for mount_point in await asyncio.to_thread(mountpoints.list_under, path):
-            await asyncio.to_thread(mountpoints.unmount, mount_point)
-        await runtime.release_image(_key(uid, path.name))
+        await release_view(runtime, uid, path)
+
+
+async def release_view(runtime: Runtime, uid: str, path: Path) -> None:
+    """Unmount one image and release its snapshot. Raises ContainerRuntimeError or OSError."""
+    for mount_point in await asyncio.to_thread(mountpoints.list_under, path):
+        await asyncio.to_thread(mountpoints.unmount, mount_point)
+    await runtime.release_image(_key(uid, path.name))
 
 
 def _paths(directory: Path) -> list[Path]:

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 from typing import TypeVar
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects.pods import runtime_options
+from holdfast.api.objects.pods import runtime_options, volume_fills
 from holdfast.api.objects.pods.volume_options import VolumeOptions
 from holdfast.node.specs.environment import ContainerConfigError
 from holdfast.runtime.specs import ContainerDevice, ContainerMount, ContainerSpec
@@ -36,6 +36,12 @@ def of_volume(pod: core.Pod, volume: core.Volume) -> VolumeOptions:
     """Return the owner, mode and flags that a volume is to have."""
     parse = partial(runtime_options.parse_volume_options, volume)
     return _read(pod, runtime_options.VOLUME_OPTIONS + volume.name, parse)
+
+
+def fills(pod: core.Pod, container: core.Container) -> list[volume_fills.VolumeFill]:
+    """Return what a container's new volumes are to be filled with."""
+    parse = partial(volume_fills.parse, pod.spec, container)
+    return _read(pod, runtime_options.FILL_VOLUMES + container.name, parse)
 
 
 def own_groups(pod: core.Pod, container: core.Container, shared: Iterable[int]) -> tuple[int, ...]:

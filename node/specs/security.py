@@ -58,6 +58,14 @@ def container_security(
     )
 
 
+def starting_user(pod: core.Pod, container: core.Container, image: RuntimeImage) -> str:
+    """Return as whom a container starts, as USER or USER:GROUP. USER may be a name in the image."""
+    uid = _effective_field(pod, container, "runAsUser")
+    gid = _effective_field(pod, container, "runAsGroup")
+    user = (image.username or str(image.user or 0)) if uid is None else str(uid)
+    return user if gid is None else f"{user}:{gid}"
+
+
 def supplemental_groups(context: core.PodSecurityContext) -> tuple[int, ...]:
     """Return the supplementary groups of the pod's processes, starting with fsGroup."""
     fs_groups = (context.fsGroup,) if context.HasField("fsGroup") else ()

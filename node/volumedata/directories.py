@@ -74,10 +74,7 @@ def flush_mounted(path: Path) -> None:
     The kernel does not pass syncfs on to a FUSE client, which has a cache of its own.
     """
     flush(path)
-    statfs = (ctypes.c_long * 32)()  # Its first field is the type of the file system.
-    if _LIBC.statfs(os.fsencode(path), statfs):
-        raise _last_error(path)
-    if statfs[0] != _FUSE_SUPER_MAGIC:
+    if not is_fuse(path):
         return
 
     def fail(error: OSError) -> None:
@@ -89,6 +86,14 @@ def flush_mounted(path: Path) -> None:
         atomic_files.sync(
             *(file for file in files if stat.S_ISREG(file.lstat().st_mode)), directory
         )
+
+
+def is_fuse(path: Path) -> bool:
+    """Return whether a FUSE client serves the file system that holds `path`."""
+    statfs = (ctypes.c_long * 32)()  # Its first field is the type of the file system.
+    if _LIBC.statfs(os.fsencode(path), statfs):
+        raise _last_error(path)
+    return bool(statfs[0] == _FUSE_SUPER_MAGIC)
 
 
 def remove(path: Path) -> None:

@@ -80,8 +80,8 @@ def opened(volume: Path, path: str, *, make: bool = True, is_root: bool = False)
     """Open a path inside a volume and yield its descriptor.
 
     With `make`, missing directories are created with the volume's mode. With `is_root`, absolute
-    links start at the volume, as they do in an image. Raises OSError, or VolumeError if the path
-    leads out of the volume.
+    links start at the volume, which is its own parent, as in an image. Raises OSError, or
+    VolumeError if the path leads out of the volume.
     """
     # Only the kernel can follow /proc/PID/root. As a link, it reads "/".
     root = f"{volume}/." if is_root else os.path.realpath(volume)
@@ -94,9 +94,10 @@ def opened(volume: Path, path: str, *, make: bool = True, is_root: bool = False)
             if name in ("", "."):
                 continue
             if name == "..":
-                if len(descriptors) == 1:
+                if len(descriptors) > 1:
+                    os.close(descriptors.pop())
+                elif not is_root:
                     raise VolumeError("it leads out of the volume")
-                os.close(descriptors.pop())
                 continue
             if len(descriptors) > DEPTH_MAX:
                 raise VolumeError(f"it is deeper than {DEPTH_MAX} directories")

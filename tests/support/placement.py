@@ -69,7 +69,7 @@ async def why_reply(
 
 def mounts_claims(node: core.Node) -> None:
     """Declare that the node's agent supports PersistentVolumeClaims."""
-    node.status.declaredFeatures.append("PersistentVolumeClaims")
+    node.status.declaredFeatures.extend(("PersistentVolumeClaims", "VolumeFills"))
 
 
 async def bound_claim(world: World, name: str, node: str) -> None:

@@ -23,6 +23,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, Identity
 from holdfast.api.objects import kept_pods, readiness
 from holdfast.api.objects.event_correlator import RecordedEvent
+from holdfast.api.objects.pods import volume_fills
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
 from holdfast.control.cache import Cache, CacheEntry, CacheEventType, CacheUpdate
@@ -372,12 +373,13 @@ class World:
     async def node(self, name: str = "n1", ready: str = "True") -> None:
         """Create a node with the given status in its Ready condition."""
         await self.create("nodes", {"metadata": {"name": name}})
-        await self.ready(name, ready)
+        await self.ready(name, ready, [volume_fills.FEATURE])
 
-    async def ready(self, name: str, status: str) -> None:
-        """Set the status of the node's Ready condition."""
+    async def ready(self, name: str, status: str, features: Sequence[str] = ()) -> None:
+        """Set the status of the node's Ready condition, and declare further features."""
 
         def set_condition(node: core.Node) -> None:
+            node.status.declaredFeatures.extend(features)
             del node.status.conditions[:]
             condition = node.status.conditions.add(type="Ready", status=status)
             condition.lastTransitionTime.seconds = int(self.now)

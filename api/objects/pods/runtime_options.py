@@ -1,8 +1,8 @@
 """The annotations for the options of Docker that a pod's spec has no fields for.
 
 The API server validates them, Pod Security limits them, and the node applies them. They cannot
-change after a pod is created. An agent that lacks `FEATURE` would ignore them, so it gets no pod
-that has one.
+change after a pod is created. An agent that lacks `volume_fills.FEATURE` would ignore
+`FILL_VOLUMES`, so it gets no pod that has it.
 
 A device is a hostPath volume that an annotation marks. No annotation can therefore give a pod
 access to a node that its spec does not show.
@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects.pods import sysctls, volume_options
+from holdfast.api.objects.pods import sysctls, volume_fills, volume_options
 from holdfast.api.objects.pods.sysctls import SysctlNamespace
 from holdfast.api.values import names
 
@@ -35,13 +35,15 @@ STRICT_GROUPS = "strict-groups.holdfast.dev/"
 """Followed by a container's name. With "true", its user gets no groups from the image."""
 WITHOUT_GROUPS = "without-groups.holdfast.dev/"
 """Followed by a container's name. It lacks these of the pod's `supplementalGroups`: "29,44"."""
+FILL_VOLUMES = "fill-volumes.holdfast.dev/"
+"""Followed by a container's name. The value lists its `volume_fills`: "/data=image"."""
 VOLUME_OPTIONS = "volume-options.holdfast.dev/"
 """Followed by the name of an emptyDir in memory, a Secret or a ConfigMap: "uid=1000,noexec"."""
 SYSCTLS = "holdfast.dev/sysctls"
 """The sysctls of the pod's own namespaces that Kubernetes calls unsafe, as "NAME=VALUE,..."."""
 HOST_GATEWAY = "holdfast.dev/host-gateway"
 """The names that lead to the pod's node in its /etc/hosts, separated by commas."""
-_CONTAINER_PREFIXES = (ULIMITS, PIDS_LIMIT, DEVICES, STRICT_GROUPS, WITHOUT_GROUPS)
+_CONTAINER_PREFIXES = (ULIMITS, PIDS_LIMIT, DEVICES, STRICT_GROUPS, WITHOUT_GROUPS, FILL_VOLUMES)
 
 ULIMIT_NAMES = (
     "cpu",
@@ -99,8 +101,18 @@ def is_option(key: str) -> bool:
 
 
 def are_used(pod: core.Pod | core.PodTemplateSpec) -> bool:
-    """Return whether a pod needs a node with `FEATURE`."""
+    """Return whether a pod has one of these annotations."""
     return any(map(is_option, pod.metadata.annotations))
+
+
+def is_fill(key: str) -> bool:
+    """Return whether an annotation is `FILL_VOLUMES`."""
+    return key.startswith(FILL_VOLUMES)
+
+
+def fills_volumes(pod: core.Pod | core.PodTemplateSpec) -> bool:
+    """Return whether a pod needs a node with `volume_fills.FEATURE`."""
+    return any(map(is_fill, pod.metadata.annotations))
 
 
 def remove_unused(pod: core.Pod | core.PodTemplateSpec) -> None:
@@ -267,6 +279,8 @@ def _parser_of(spec: core.PodSpec, key: str) -> Callable[[str], object]:
         raise ValueError(f'the pod has no container "{name}"')
     if key.startswith(DEVICES):
         return partial(parse_devices, spec, container)
+    if is_fill(key):
+        return partial(volume_fills.parse, spec, container)
     if key.startswith(STRICT_GROUPS):
         return parse_strict_groups
     if key.startswith(WITHOUT_GROUPS):

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 def is_only_for_start(spec: core.PodSpec, volume: core.Volume) -> bool:
     """Return whether a volume is an emptyDir that only init containers mount, and no sidecar.
 
-    Nothing reads it once the pod runs, and a replacement fills it again. A Compose service has one
-    for the tools that copy its image's files into a new volume.
+    Nothing reads it once the pod runs, and a replacement fills it again. A Compose service from
+    release 0.5.0 has one for the tools that copy its image's files into a new volume.
     """
     users = [
         container

@@ -15,6 +15,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.nodepools import pools
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import conditions, cost, requests
+from holdfast.api.objects.pods import volume_fills
 from holdfast.api.objects.storage import csi
 from holdfast.api.objects.template_namespaces import is_template
 from holdfast.api.storage.v1.storage_pb2 import CSINode
@@ -166,6 +167,8 @@ class CapacityForecast:
         apply_claim(node, claim)
         labels.update({"kubernetes.io/os": "linux", ARCHITECTURE: "amd64", **labels})
         conditions.set_condition(node.status.conditions, "Ready", "True", self.now)
+        features = model.status.declaredFeatures if model else [volume_fills.FEATURE]
+        node.status.declaredFeatures.extend(features)
         if model:
             _add_missing(node, model.status.allocatable)
         if model and not self._is_new(model):

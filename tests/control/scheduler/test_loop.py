@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from holdfast.api.objects import readiness
+from holdfast.api.objects.pods import runtime_options, volume_fills
 from holdfast.control import informer
 from holdfast.control.cache import CacheUpdate
 from holdfast.control.registry import Intent, IntentVerb
@@ -152,6 +153,31 @@ async def test_a_pod_waits_for_its_gates() -> None:
         await world.delete("pods", "free", grace_period_s=0)
         await world.change("pods", "held", lambda pod: pod.spec.schedulingGates.pop())
         await advance_until(world, lambda: node_of(world, "held") == "n1")
+
+
+async def test_a_pod_waits_for_an_agent_that_fills_its_volumes() -> None:
+    world = await World().boot()
+    await create_node(world, "n1")
+    await world.change("nodes", "n1", lambda n: n.status.ClearField("declaredFeatures"), "status")
+    filled = pod_requesting("a", "100m")
+    container = filled["spec"]["containers"][0]
+    container["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
+    filled["spec"]["volumes"] = [{"name": "data", "emptyDir": {}}]
+    key = runtime_options.FILL_VOLUMES + container["name"]
+    filled["metadata"]["annotations"] = {key: "/data=image"}
+    async with run_scheduler(world):
+        await world.create("pods", filled)
+        await world.create("pods", pod_requesting("plain", "100m"))
+        await advance_until(world, lambda: node_of(world, "plain") == "n1")
+        await advance_until(world, lambda: world.get("pods", "a").status.conditions)
+        assert "had an agent too old" in world.get("pods", "a").status.conditions[0].message
+        await world.change(
+            "nodes",
+            "n1",
+            lambda n: n.status.declaredFeatures.append(volume_fills.FEATURE),
+            "status",
+        )
+        await advance_until(world, lambda: node_of(world, "a") == "n1")
 
 
 async def test_rejected_binding_releases_the_reserved_resources() -> None:
