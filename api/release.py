@@ -27,6 +27,8 @@ OLDEST_FORMAT = 13
 """The format of `OLDEST_VERSION`, which a cluster must write before a rolling upgrade."""
 STORED_ENV_FILES = 14
 """The format from which releases have the values of env files in stored variables."""
+VOLUME_FILLS = 14
+"""The format from which every scheduler keeps pods with volume fills off older nodes."""
 KNOWN = 14
 """The newest format that this program reads and writes."""
 

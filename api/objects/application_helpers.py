@@ -1,7 +1,7 @@
-"""Word messages about an application's pod without the names that only Holdfast knows.
+"""The parts of an application's pod that its description does not have.
 
-The compiler adds init containers that fill volumes, and names each volume by a digest. Neither is
-in the user's description, so a message names the service, and the claim or the path instead.
+The compiler adds init containers, and names each volume by a digest. A message names the claim or
+the path instead of that.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -12,17 +12,21 @@ import re
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects.application_labels import is_application_pod
+from holdfast.api.objects.requests import is_sidecar
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import Container, Pod
+    from holdfast.api.core.v1.core_pb2 import Pod
 
-TOOLS, FILLER, SEEDER, USER = "compose-tools", "compose-volumes", "compose-folders", "compose-user"
-OWNER = "compose-owner"
-"""The names of the init containers. Those of a service in another's pod end with a digest."""
+TOOLS = "compose-tools"
+"""The init container that provides a shell for a check or a hook with a secret word."""
+FILLER = "compose-volumes"
+"""The one that fills volumes in the output of `compose convert`, and in pods of release 0.5.0."""
+_SEEDERS = "compose-folders|compose-user"
+"""Those that seed volumes in pods of release 0.5.0."""
 PRE_START = "pre-start"
 """The start of the names of the init containers that run a service's own hooks."""
-_NAME = f"(?:{TOOLS}|{FILLER}|{SEEDER}|{USER}|{OWNER})(?:-[0-9a-f]{{10}})?"
-_CONTAINER = re.compile(rf'(init )?(container )?("?)(?<![\w/-]){_NAME}(?![\w-])\3')
+_NAME = f"(?:{TOOLS}|{FILLER}|{_SEEDERS})(?:-[0-9a-f]{{10}})?"
+"""Those of a service in another's pod end with a digest."""
 _VOLUME_NAME = r"(?:v-[0-9a-f]{10}|tools)(?:-[0-9a-f]{10})?"
 _VOLUME = re.compile(rf'(?<=volume ")({_VOLUME_NAME})"(?: \(claim "[^"]*"\))?|\bv-[0-9a-f]{{10}}\b')
 
@@ -37,40 +41,24 @@ def is_hook(name: str) -> bool:
     return re.fullmatch(f"{PRE_START}-[0-9]+(?:-[0-9a-f]{{10}})?", name) is not None
 
 
-def describe_container(pod: Pod, name: str) -> str:
-    """Return the subject of a sentence about a container, such as `container "web"`."""
-    if is_container(name) and is_application_pod(pod.metadata.labels, pod.metadata.annotations):
-        return reword(pod, f'init container "{name}"')
-    return f'container "{name}"'
-
-
 def reword(pod: Pod, text: str) -> str:
     """Return a message about a pod in the words of its description, if it is an application's."""
     if not is_application_pod(pod.metadata.labels, pod.metadata.annotations):
         return text
-    own = [
-        each
-        for each in (*pod.spec.initContainers, *pod.spec.containers)
-        if not (is_container(each.name) or is_hook(each.name))
-    ]
-
-    def name_container(match: re.Match[str]) -> str:
-        # The helpers have the image and the resources of the service, so advice applies to that.
-        is_init, noun, quote = match.groups("")
-        return f"{'the setup of ' if is_init else ''}{noun}{quote}{own[0].name}{quote}"
 
     def name_volume(match: re.Match[str]) -> str:
-        name = _describe_volume(pod, own, match[1] or match[0])
+        name = _describe_volume(pod, match[1] or match[0])
         return f'{name}"' if match[1] else name
 
-    return _VOLUME.sub(name_volume, _CONTAINER.sub(name_container, text))
+    return _VOLUME.sub(name_volume, text)
 
 
-def _describe_volume(pod: Pod, containers: list[Container], name: str) -> str:
+def _describe_volume(pod: Pod, name: str) -> str:
     """Return the claim of a volume, or else the path at which a service has it."""
     for volume in (each for each in pod.spec.volumes if each.name == name):
         if claim := volume.volumeSource.persistentVolumeClaim.claimName:
             return claim
+    containers = (*pod.spec.containers, *filter(is_sidecar, pod.spec.initContainers))
     mounts = (mount for each in containers for mount in each.volumeMounts)
     paths = (each.mountPath for each in mounts if each.name == name and name.startswith("v-"))
     return next(paths, "setup files")

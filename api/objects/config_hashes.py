@@ -23,6 +23,7 @@ from holdfast.api.objects import (
     labels,
     templates,
 )
+from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.release_marks import RECREATED_BY
 from holdfast.api.objects.requests import is_sidecar
 
@@ -57,10 +58,15 @@ def _without_ignored_parts(template: PodTemplateSpec) -> PodTemplateSpec:
     template.metadata.labels.pop(templates.HASH_LABEL, None)
     template.metadata.annotations.pop(application_labels.DIGEST_ANNOTATION, None)
     template.metadata.annotations.pop(kept_pods.RESTARTED_AT, None)
+    for key in [*filter(runtime_options.is_fill, template.metadata.annotations)]:
+        del template.metadata.annotations[key]
     remove_where(spec.initContainers, lambda each: application_helpers.is_container(each.name))
+    containers = (*spec.initContainers, *spec.containers)
+    mounted = {mount.name for each in containers for mount in each.volumeMounts}
+    remove_where(spec.volumes, lambda volume: volume.name not in mounted)  # Only helpers had it.
     copied = {v.name for v in spec.volumes if _has_copied_files(v.volumeSource)}
     remove_where(spec.volumes, lambda volume: volume.name in copied)
-    for container in (*spec.initContainers, *spec.containers):
+    for container in containers:
         for mount in container.volumeMounts:
             if mount.name in copied:  # A folder's volume is named after its list of files.
                 mount.ClearField("name")

@@ -16,6 +16,7 @@ from holdfast.applications.model import descriptions, names
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
     from holdfast.api.messages import ApiObject
+    from holdfast.api.objects.pods.volume_fills import VolumeFill
     from holdfast.applications.model.descriptions import Description
     from holdfast.applications.model.facts import CompileFacts
 
@@ -125,6 +126,8 @@ class PodDraft:
     """Those that its environment comes from."""
     hooks: list[core.Container] = field(default_factory=list)
     """The name, the command and the own variables of each `preStart` hook."""
+    fills: list[VolumeFill] = field(default_factory=list)
+    """What the node puts into the container's new volumes."""
     needs_tools: bool = False
     """Whether the container runs busybox from the pod's volume "tools"."""
     is_exclusive: bool = False

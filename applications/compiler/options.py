@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.messages import remove_where
-from holdfast.api.objects.pods import runtime_options, sysctls
+from holdfast.api.objects.pods import runtime_options, sysctls, volume_fills
 from holdfast.api.objects.pods.runtime_options import Ulimit
 from holdfast.applications.compiler.volumes import options_of
 from holdfast.applications.model import names
@@ -47,6 +47,7 @@ def annotations_of(members: Sequence[PodDraft]) -> dict[str, str]:
         annotations[runtime_options.DEVICES + name] = runtime_options.format_pairs(
             (_volume_name(device), device.permissions) for device in service.devices
         )
+        annotations[runtime_options.FILL_VOLUMES + name] = volume_fills.format_all(pod.fills)
         volumes = {mount.mountPath: mount.name for mount in pod.container.volumeMounts}
         for mount in service.mounts:
             if options := options_of(pod, mount):

@@ -7,17 +7,19 @@ from __future__ import annotations
 
 import json
 import posixpath
-from collections.abc import Sequence
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import application_helpers, node_files
+from holdfast.api.objects.pods.volume_fills import VolumeFill
 from holdfast.api.objects.pods.volume_options import VolumeOptions
-from holdfast.api.objects.storage import colocation, replicated, size_limits
+from holdfast.api.objects.storage import colocation, size_limits
 from holdfast.api.values import quantity
+from holdfast.applications.compiler import fill_scripts
 from holdfast.applications.model import descriptions, names, placement
-from holdfast.applications.model.descriptions import CLAIM_SIZE, VolumeOrigin
+from holdfast.applications.model.descriptions import CLAIM_SIZE
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationVolume, ServiceMount
@@ -30,115 +32,27 @@ FILES_BYTES_MAX = 1 << 20
 TOOLS_DIRECTORY = "/.compose/tools"
 BUSYBOX = f"{TOOLS_DIRECTORY}/busybox"
 _TOOLS = "tools"
-# The arguments are pairs of a directory in the image and the volume that will hide it. The marker
-# makes an interrupted copy start again. Debian's busybox has no flock, so this is only for volumes
-# of a single pod. Any change to the text would restart every service that has one.
-_FILL_SCRIPT = """set -e
-while [ $# -gt 0 ]; do
-  from=$1 to=$2; shift 2
-  [ -d "$from" ] || continue
-  {
-    $TOOLS flock 9 2>/dev/null || true
-    if [ -e "$to/.compose-copying" ] || [ -z "`$TOOLS ls -A "$to" | $TOOLS grep -vx lost+found`" ]
-    then
-      : >"$to/.compose-copying"
-      $TOOLS cp -a "$from/." "$to/"
-      $TOOLS chown "`$TOOLS stat -Lc %u:%g "$from"`" "$to"
-      $TOOLS chmod "`$TOOLS stat -Lc %a "$from"`" "$to"
-      $TOOLS rm "$to/.compose-copying"
-    fi
-  } 9<"$to"
-done
-"""
-# If several pods mount a volume, the marker is a lease: the pod that copies adds a numbered
-# directory to it every second. After 30 s without a new one, the pod that adds the next takes over.
-_SHARED_FILL_SCRIPT = """set -e
-is_empty() { [ -z "`$TOOLS ls -A "$to" | $TOOLS grep -vxF -e lost+found -e .compose-copying`" ]; }
-newest() { $TOOLS ls "$marker" 2>/dev/null | $TOOLS sort -n | $TOOLS tail -n 1; }
-renew() { number=`$TOOLS expr "${number:-0}" + 1`; $TOOLS mkdir "$marker/$number"; }
-has_expired() {
-  number=`newest`
-  for second in `$TOOLS seq 30`; do
-    $TOOLS sleep 1
-    [ -e "$marker" ] && [ "`newest`" = "$number" ] || return 1
-  done
-}
-while [ $# -gt 0 ]; do
-  from=$1 to=$2 marker=$2/.compose-copying; shift 2
-  [ -d "$from" ] || continue
-  while is_empty || [ -e "$marker" ]; do
-    number=
-    $TOOLS mkdir "$marker" || has_expired || continue
-    if [ -n "$number" ] || is_empty; then
-      renew || continue
-      $TOOLS cp -a "$from/." "$to/" &
-      while kill -0 $! 2>/dev/null; do $TOOLS sleep 1; renew; done
-      wait $!
-      $TOOLS chown "`$TOOLS stat -Lc %u:%g "$from"`" "$to"
-      $TOOLS chmod "`$TOOLS stat -Lc %a "$from"`" "$to"
-    fi
-    $TOOLS rm -rf "$marker"
-    break
-  done
-done
-"""
-# The arguments are triples of a seed's files, their place in the volume, and whether the service
-# writes there. They appear there in one step, so several pods may try at once, and files that a
-# program deletes never come back. The first writer that is not root becomes their owner.
-_SEED_SCRIPT = """set -e
-while [ $# -gt 0 ]; do
-  from=$1 to=$2 top=${2%/*} writes=$3; shift 3
-  if [ ! -e "$to" ]; then
-    draft=`$TOOLS mktemp -d "$top/.seeding-XXXXXX"`
-    publish="ln"; [ -f "$from" ] || publish="mv -T"
-    $TOOLS cp -a "$from" "$draft/new" && $TOOLS sync -f "$draft" &&
-      $TOOLS $publish "$draft/new" "$to" || [ -e "$to" ] || { $TOOLS rm -rf "$draft"; exit 1; }
-  fi
-  $TOOLS rm -rf "$top"/.seeding-* 2>/dev/null || true
-  [ "$writes" = rw ] && [ ! -e "$top/.owned" ] || continue
-  owner=`$TOOLS cat "${TOOLS%/*}/owner"`
-  [ "${owner%:*}" != 0 ] || continue
-  (cd "${from%/*}" && $TOOLS find "${from##*/}" -print0) |
-    (cd "$top" && $TOOLS xargs -0 $TOOLS chown -h "$owner" 2>/dev/null) || true
-  : >"$top/.owned"
-done
-"""
-_OWNER_SCRIPT = 'echo "`$TOOLS id -u`:`$TOOLS id -g`" >"${TOOLS%/*}/owner"'
-# The arguments are the owner and the volumes. One that has files or an owner is left alone (I13).
-_GIVE_SCRIPT = """set -e
-owner=$1; shift
-for to; do
-  [ -z "`$TOOLS ls -A "$to" | $TOOLS grep -vx lost+found`" ] || continue
-  [ "`$TOOLS stat -c %u "$to"`" != 0 ] || $TOOLS chown "$owner" "$to"
-done
-"""
 
 
 def compile_mounts(pod: PodDraft) -> None:
     """Add the volumes and mounts of a service, and the objects that they refer to."""
-    mounts, filled, given, tools_index = pod.service.mounts, [], [], 0
-    for mount in mounts:
+    compilation, filled, tools_index = pod.compilation, [], 0
+    for mount in pod.service.mounts:
         volume_mount = _mount(pod, mount)
-        if _is_filled(pod.compilation, mount):
+        if _is_filled(compilation, mount):
             filled.append(volume_mount)
-        is_unseeded = mount.volume and not pod.compilation.volumes[mount.volume].seed
-        if is_unseeded and descriptions.is_given_to_user(mount):
-            given.append(volume_mount)
-        if mount.volume or _is_copy(mount) or _is_filled(pod.compilation, mount):
+        if mount.volume or _is_copy(mount) or _is_filled(compilation, mount):
             tools_index = len(pod.spec.volumes)
-    tools_image, seeding = pod.compilation.facts.tools_image, _seeding_containers(pod)
-    if tools_image and (filled or seeding or pod.needs_tools):
-        pod.spec.initContainers.append(tools_container(tools_image))
+    if pod.needs_tools:
+        pod.spec.initContainers.append(tools_container(compilation.facts.tools_image))
         # Another place in the list would make the template differ from that of running pods.
         tools = core.VolumeSource(emptyDir=core.EmptyDirVolumeSource())
         pod.spec.volumes.insert(tools_index, core.Volume(name=_TOOLS, volumeSource=tools))
-    if pod.needs_tools:
         pod.container.volumeMounts.add(name=_TOOLS, mountPath=TOOLS_DIRECTORY, readOnly=True)
-    pod.spec.initContainers.extend(seeding)
-    if tools_image and given and _user_of(pod).uid:
-        pod.spec.initContainers.append(_giving_container(pod, given))
-    if filled:
-        pod.spec.initContainers.append(_filling_container(pod, filled))
+    if not compilation.facts.is_portable:
+        pod.fills += (*_seeds(pod), *_owners(pod), *(VolumeFill(each.mountPath) for each in filled))
+    elif filled:
+        pod.spec.initContainers.append(fill_scripts.filling_container(pod, filled))
     if pod.container.HasField("resources"):  # A quota may require them of all containers.
         for container in pod.spec.initContainers:
             container.resources.CopyFrom(pod.container.resources)
@@ -329,95 +243,20 @@ def _is_filled(compilation: Compilation, mount: ServiceMount) -> bool:
     return mount.HasField("scratch") and not mount.scratch.medium
 
 
-def _filling_container(pod: PodDraft, mounts: Sequence[core.VolumeMount]) -> core.Container:
-    """Return what copies the image's files, owner and mode into each empty volume, like Docker."""
-    has_tools = bool(pod.compilation.facts.tools_image)
-    script = _SHARED_FILL_SCRIPT if _has_rivals(pod) else _FILL_SCRIPT
-    container = core.Container(
-        name=application_helpers.FILLER,
-        image=pod.container.image,
-        imagePullPolicy=pod.container.imagePullPolicy,
-        command=[*([BUSYBOX] if has_tools else ()), "sh", "-c", script, "sh"],
-        securityContext=core.SecurityContext(runAsUser=0, runAsGroup=0),
-    )
-    for index, mount in enumerate(mounts):
-        path = f"/.compose/volumes/{index}"
-        container.command.extend((mount.mountPath, path))
-        container.volumeMounts.add(name=mount.name, mountPath=path, subPath=mount.subPath or None)
-    if has_tools:
-        container.env.add(name="TOOLS", value=BUSYBOX)
-        container.volumeMounts.add(name=_TOOLS, mountPath=TOOLS_DIRECTORY)
-    return container
-
-
-def _giving_container(pod: PodDraft, mounts: Sequence[core.VolumeMount]) -> core.Container:
-    """Return what gives each empty volume that replaces a folder to the service's user."""
-    user, busybox = _user_of(pod), "/bin/busybox"
-    container = core.Container(
-        name=application_helpers.OWNER,
-        image=pod.compilation.facts.tools_image,
-        imagePullPolicy="IfNotPresent",
-        command=[busybox, "sh", "-c", _GIVE_SCRIPT, "sh", f"{user.uid}:{user.gid or 0}"],
-        env=[core.EnvVar(name="TOOLS", value=busybox)],
-        securityContext=core.SecurityContext(runAsUser=0, runAsGroup=0),
-    )
-    for index, mount in enumerate(mounts):
-        container.command.append(path := f"/.compose/volumes/{index}")
-        container.volumeMounts.add(name=mount.name, mountPath=path, subPath=mount.subPath or None)
-    return container
-
-
-def _seeding_containers(pod: PodDraft) -> list[core.Container]:
-    """Return what gives each of a service's volumes the files of its seed, if it has one."""
-    compilation, writes = pod.compilation, dict[str, bool]()
+def _owners(pod: PodDraft) -> Iterator[VolumeFill]:
+    """Yield what gives each empty volume that replaces a folder to the service's user."""
+    user = _user_of(pod)
     for mount in pod.service.mounts:
-        if mount.volume and compilation.volumes[mount.volume].seed:
-            writes[mount.volume] = writes.get(mount.volume, False) or not mount.readOnly
-    if not writes:
-        return []
-    tools = core.Container(
-        imagePullPolicy="IfNotPresent",
-        env=[core.EnvVar(name="TOOLS", value=BUSYBOX)],
-        volumeMounts=[core.VolumeMount(name=_TOOLS, mountPath=TOOLS_DIRECTORY)],
-    )
-    seeder = core.Container(
-        name=application_helpers.SEEDER,
-        image=compilation.facts.tools_image,
-        command=[BUSYBOX, "sh", "-c", _SEED_SCRIPT, "sh"],
-        securityContext=core.SecurityContext(runAsUser=0, runAsGroup=0),
-    )
-    seeder.MergeFrom(tools)
-    for index, (name, is_writer) in enumerate(writes.items()):
-        volume = compilation.volumes[name]
-        seed = core.VolumeSource(image=core.ImageVolumeSource(reference=volume.seed))
-        for kind, source in (("seeds", seed), ("volumes", _volume_source(compilation, volume))):
-            path = f"/.compose/{kind}/{index}"
-            seeder.volumeMounts.add(name=_add_volume(pod, source), mountPath=path)
-            seeder.command.append(f"{path}/{names.SEEDED_PATH}")
-        seeder.command.append("rw" if is_writer else "ro")
-    if not any(writes.values()):
-        return [seeder]
-    # Only the runtime knows for certain as whom the service's image runs.
-    asker = core.Container(name=application_helpers.USER, image=pod.container.image)
-    asker.MergeFrom(tools)
-    asker.command.extend((BUSYBOX, "sh", "-c", _OWNER_SCRIPT))
-    asker.imagePullPolicy = pod.container.imagePullPolicy
-    if pod.container.HasField("securityContext"):
-        asker.securityContext.CopyFrom(pod.container.securityContext)
-    return [asker, seeder]
+        if user.uid and mount.volume and descriptions.is_given_to_user(mount):
+            volume = pod.compilation.volumes[mount.volume]
+            if descriptions.is_claim(volume) and not volume.seed:
+                yield VolumeFill(mount.path, owner=(user.uid, user.gid or 0))
 
 
-def _has_rivals(pod: PodDraft) -> bool:
-    """Return whether another pod may fill one of a service's volumes at the same time."""
-    compilation = pod.compilation
-    own = [compilation.volumes[mount.volume] for mount in pod.service.mounts if mount.volume]
-    classes = (placement.shared_class(volume, compilation.facts) for volume in own)
-    if descriptions.replicas_of(pod.service) > 1 or replicated.CLASS in classes:
-        return True
-    filled = {
-        volume.name
-        for volume in own
-        if volume.origin != VolumeOrigin.FOLDER and not volume.HasField("hostPath")
-    }
-    others = (each for each in compilation.spec.services if each.name != pod.name)
-    return any(mount.volume in filled for each in others for mount in each.mounts)
+def _seeds(pod: PodDraft) -> Iterator[VolumeFill]:
+    """Add the seed of each of a service's volumes that has one, and yield what copies it."""
+    paths = {mount.volume: mount.path for mount in pod.service.mounts if mount.volume}
+    for name, path in paths.items():
+        if seed := pod.compilation.volumes[name].seed:
+            source = core.VolumeSource(image=core.ImageVolumeSource(reference=seed))
+            yield VolumeFill(path, seed=_add_volume(pod, source))

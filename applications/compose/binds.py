@@ -28,13 +28,13 @@ from holdfast.api.applications.v1.applications_pb2 import (
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import node_files
+from holdfast.api.objects.pods.volume_fills import SEEDED_PATH
 from holdfast.applications.compose import folders, private_keys
 from holdfast.applications.compose.folders import FolderEntry, FolderScan, PackedFolder
 from holdfast.applications.compose.loader import COPY_BYTES_MAX, COPY_ENTRIES_MAX
 from holdfast.applications.compose.projects import OWNER
 from holdfast.applications.model import descriptions, names, promoted_files
 from holdfast.applications.model.descriptions import VolumeOrigin
-from holdfast.applications.model.names import SEEDED_PATH
 from holdfast.system.text import phrases
 from holdfast.system.text.escapes import printable
 

@@ -19,7 +19,7 @@ from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.messages import copy_of
 from holdfast.api.networking.v1.networking_pb2 import Ingress
-from holdfast.applications.controller import quotas, surroundings
+from holdfast.applications.controller import old_programs, quotas, surroundings
 from holdfast.applications.model import descriptions, objects, privileges
 from holdfast.control.access.authorization import decide
 from holdfast.control.controllers.background import AdmissionCall
@@ -159,6 +159,7 @@ class AdmissionCheck:
             *privileges.explain(candidate.spec, candidate.namespace, policy, self._violations),
             *(self._errors[key] for key in sorted(self._errors.keys() - repeated)),
             *(line for lines in hosts.values() for line in lines),
+            *old_programs.errors(view, candidate),
             *quotas.shortages(view, candidate._replace(objects=admitted), self.pods),
         ]
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.applications.v1.applications_pb2 import ReleaseCrash
 from holdfast.api.meta.v1.meta_pb2 import Time
-from holdfast.api.objects import application_helpers, conditions, readiness, terminations
+from holdfast.api.objects import conditions, readiness, terminations
 from holdfast.applications.controller.released_workloads import (
     ReleasedWorkload,
     ServiceNeed,
@@ -71,7 +71,7 @@ class ContainerCrash(NamedTuple):
         ended = self.status.lastState.terminated
         verb = "crashed" if ended.exitCode else "ended"
         cause = f"{ended.reason or 'Error'}, exit code {ended.exitCode}"
-        subject = application_helpers.describe_container(self.pod, self.status.name)
+        subject = f'container "{self.status.name}"'
         return f"pod {self.pod.metadata.name}: {subject} {verb} ({cause})"
 
 

@@ -37,8 +37,6 @@ IMAGE_DIGEST_ANNOTATION = "compose.holdfast.dev/image-digest"
 HTTP_PORT_NAME = "http"
 PUSHED_IMAGE_PREFIX = f"{STORED_IMAGES}compose/"
 BUILT_IMAGE_PREFIX = "localhost/compose/"
-SEEDED_PATH = "files"
-"""Where a seed has the files of a folder, and where its volume gets them."""
 NAME_MAX = 52
 """The longest object name, which leaves room for the suffixes of pods and ReplicaSets."""
 TOOLS_IMAGE = "localhost/holdfast-demo:1"

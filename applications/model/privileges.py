@@ -37,6 +37,7 @@ _RESTRICTED_KEYS = {
     "seccompProfile": "security_opt",
     "runAsNonRoot": "user",
     "runAsUser": "user",
+    "volume fills": "volumes",
 }
 """The key of a Compose service, by the words with which the level restricted complains about it."""
 

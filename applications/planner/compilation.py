@@ -187,7 +187,8 @@ def _deferred_options(compiled: RecordedObjects, result: RecordedObjects) -> Ite
             objects.annotations_of(objects.template_of(side[key].tree))
             for side in (compiled, result)
         )
-        if any(map(runtime_options.is_option, wanted.keys() - kept.keys())):
+        missing = filter(runtime_options.is_option, wanted.keys() - kept.keys())
+        if not all(map(runtime_options.is_fill, missing)):  # Older pods fill their own volumes.
             yield (
                 f"services.{compiled[key].service}: its pods are older than the support for its"
                 " ulimits, pids_limit, sysctls, domainname or host-gateway, and are not restarted"

@@ -14,7 +14,6 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import application_helpers
 from holdfast.cli import session
 from holdfast.system.process import concurrency
 
@@ -149,8 +148,6 @@ async def _excerpt(client: Client, log: wire.ContainerLog) -> list[str]:
     command = f"holdfast logs {log.pod} -c {log.container} -n {log.namespace}"
     command += " --previous" if log.previous else ""
     subject = f"container {log.container}"
-    if application_helpers.is_container(log.container):
-        command, subject = f"holdfast logs {log.pod} --search -n {log.namespace}", "it"
 
     async def read() -> bytes:
         return b"".join([piece async for piece in streams.logs(client, request)])

@@ -40,18 +40,14 @@ def hosts(compiled):
     ("project", "service", "digest"),
     [
         ("projects/observatory", "clock", "c8903e7bf67d"),
-        ("projects/observatory", "console", "e2bf5a92a14d"),
         ("projects/observatory", "dome", "64de348394c0"),
         ("projects/observatory", "stacker", "c8680a146d09"),
         ("projects/signposts", "archive", "750ec334fd0e"),
         ("projects/signposts", "maps", "29fbade47b94"),
         ("projects/signposts", "town", "3328ef02a126"),
         ("projects/turnstile", "counter", "3a75252406bd"),
-        ("projects/turnstile", "ledger", "ced70b677976"),
-        ("projects/wards", "clerk", "2c7231aa4df9"),
         ("projects/wards", "kiosk", "0f6b07f4ac6d"),
         ("projects/wards", "ledger", "a47854b10889"),
-        ("tricky/runtime", "db", "958ad9588d2f"),
         ("tricky/runtime", "offline", "3c0a5ec7f1cb"),
     ],
 )
@@ -119,8 +115,8 @@ def test_a_pod_names_its_image_by_digest_and_its_user_by_number(describe):
     resolved = description.spec.services[0].resolvedImage
     resolved.reference, resolved.digest, resolved.user = f"web@{NEW}", NEW, "33:34"
     compiled = compiling.compiled(description)
-    for container in (compiled.container(), compiled.template()["spec"]["initContainers"][-1]):
-        assert (container["image"], container["imagePullPolicy"]) == (f"web@{NEW}", "IfNotPresent")
+    container = compiled.container()
+    assert (container["image"], container["imagePullPolicy"]) == (f"web@{NEW}", "IfNotPresent")
     assert compiled.container()["securityContext"] == {"runAsUser": 33, "runAsGroup": 34}
 
 

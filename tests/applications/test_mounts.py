@@ -3,7 +3,6 @@
 import pytest
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import application_helpers
 from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.storage import size_limits
 from holdfast.api.rpc.v1.image_pulls_pb2 import PulledImage
@@ -61,18 +60,16 @@ async def test_a_key_and_an_empty_folder_belong_to_the_user(tmp_path, user, reso
     requests = [each for _, each in shop.world.images.requests if each.image == "db:1"]
     assert {each.own_user for each in requests} == {not user}
     template = shop.world.get("deployments.apps", "db").spec.template
-    givers = [
-        each.command[-2]
-        for each in template.spec.initContainers
-        if each.name == application_helpers.OWNER
-    ]
+    fills = template.metadata.annotations.get(runtime_options.FILL_VOLUMES + "db", "")
     options = [
         text
         for key, text in template.metadata.annotations.items()
         if key.startswith(runtime_options.VOLUME_OPTIONS)
     ]
-    expected = ([owner], ["uid={},gid={}".format(*owner.split(":"))]) if owner else ([], [])
-    assert (givers, options) == expected
+    expected = (
+        (f"/pg=owner:{owner}", ["uid={},gid={}".format(*owner.split(":"))]) if owner else ("", [])
+    )
+    assert (fills, options) == expected
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,6 @@ from holdfast.api.objects import application_helpers
 from holdfast.applications.commands.app.containers import execute
 from holdfast.applications.operations import services as deployed
 from holdfast.applications.operations.logs import LogSelection
-from holdfast.control.planning import pod_problems
 from tests.applications.world_client import application_of
 from tests.support.releases import Shop, services
 
@@ -24,7 +23,7 @@ async def _shop():
     return shop
 
 
-async def test_a_message_names_the_service_and_its_volumes() -> None:
+async def test_a_message_names_the_volumes_of_a_service() -> None:
     shop = await _shop()
     (pod,) = shop.pods("db")
     paths = {each.mountPath: each.name for each in pod.spec.containers[0].volumeMounts}
@@ -32,22 +31,8 @@ async def test_a_message_names_the_service_and_its_volumes() -> None:
         f'volume "{paths["/data"]}" (claim "shop-data") is full': 'volume "shop-data" is full',
         f'volume "{paths["/scratch"]}" is full': 'volume "/scratch" is full',
         'failed for volume "tools" : no space': 'failed for volume "setup files" : no space',
-        "the memory limit of container compose-volumes": "the memory limit of container db",
-        'pulling "example.com/compose-tools:1"': 'pulling "example.com/compose-tools:1"',
     }.items():
         assert application_helpers.reword(pod, text) == expected
-
-    def fail(failing):
-        failing.status.phase = "Pending"
-        del failing.status.conditions[:], failing.status.initContainerStatuses[:]
-        statuses = failing.status.initContainerStatuses
-        statuses.add(name="compose-tools").state.terminated.reason = "Completed"
-        statuses.add(name="compose-volumes").state.terminated.exitCode = 1
-
-    await shop.world.change("pods", pod.metadata.name, fail, "status")
-    cause = "the setup of container db ended with exit code 1"
-    assert shop.diagnose("pods", pod.metadata.name).causes == [cause]
-    assert pod_problems.status_problem(shop.pods("db")[0]).cause == cause
 
 
 async def test_logs_are_selected_and_attributed_by_service() -> None:

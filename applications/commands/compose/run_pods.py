@@ -12,6 +12,7 @@ import click
 from holdfast.api.core.v1.core_pb2 import Container, PersistentVolumeClaim, Pod, PodSpec, Volume
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.messages import remove_where
+from holdfast.api.objects.pods import runtime_options, volume_fills
 from holdfast.api.objects.storage import claims, size_limits
 from holdfast.api.rpc.v1.sessions_pb2 import LogsRequest
 from holdfast.applications.commands.images import progress
@@ -86,10 +87,10 @@ def publish(container: Container, mappings: Iterable[str]) -> None:
 
 
 async def mount(
-    cluster: ApplicationClient, spec: PodSpec, texts: Iterable[str], declared: Mapping[str, str]
+    cluster: ApplicationClient, pod: Pod, texts: Iterable[str], declared: Mapping[str, str]
 ) -> None:
     """Add mounts, each given as in the key `volumes`. `declared` has the files' claims."""
-    (container,) = spec.containers
+    spec = pod.spec
     for number, text in enumerate(texts):
         with located("--volume"):
             given = short_forms.volume(text)
@@ -102,10 +103,16 @@ async def mount(
                 break
         else:
             spec.volumes.append(volume)
-        _set_mount(container, volume.name, given["target"], read_only=given.get("read_only", False))
+        _set_mount(pod, volume.name, given["target"], read_only=given.get("read_only", False))
 
 
-def _set_mount(container: Container, volume: str, path: str, *, read_only: bool) -> None:
+def _set_mount(pod: Pod, volume: str, path: str, *, read_only: bool) -> None:
+    """Mount a volume in place of the service's own, whose fill does not apply to it."""
+    (container,) = pod.spec.containers
+    key = runtime_options.FILL_VOLUMES + container.name
+    fills = volume_fills.parse(pod.spec, container, pod.metadata.annotations.pop(key, ""))
+    if others := [each for each in fills if each.path != path]:
+        pod.metadata.annotations[key] = volume_fills.format_all(others)
     remove_where(container.volumeMounts, lambda each: each.mountPath == path)
     container.volumeMounts.add(name=volume, mountPath=path, readOnly=read_only)
 

@@ -18,8 +18,10 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.applications.v1 import applications_pb2 as api
 from holdfast.api.apps.v1.apps_pb2 import Deployment
+from holdfast.api.objects import application_helpers
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.api.objects.labels import ARCHITECTURE_LABEL
+from holdfast.api.objects.pods import runtime_options
 from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.compose.description import SITE_GRACE_S
 from holdfast.applications.compose.processes import TemplateWriter
@@ -157,6 +159,19 @@ def _path_of(site: str, claim: str) -> str:
     return next((path for path in candidates if names.site_volume(site, path) == claim), "")
 
 
+def _add_helpers(spec: Tree, running: Tree) -> None:
+    """Give a pod the init containers that fill the volumes of a running one, and their tools."""
+    is_helper = application_helpers.is_container
+    if helpers := [each for each in running.get("initContainers", ()) if is_helper(each["name"])]:
+        spec["initContainers"] = copy.deepcopy(helpers)
+        mounted = {mount["name"] for each in helpers for mount in each.get("volumeMounts", ())}
+        spec["volumes"] += (
+            copy.deepcopy(each)
+            for each in running["volumes"]
+            if each["name"] in mounted and "emptyDir" in each
+        )
+
+
 def _as_written(compiled: Tree, live: Tree) -> Tree:
     """Return a compiled Deployment as an earlier Holdfast wrote it.
 
@@ -168,6 +183,8 @@ def _as_written(compiled: Tree, live: Tree) -> Tree:
     )
     template, running = objects.template_of(tree), objects.template_of(live)
     container, annotations = template["spec"]["containers"][0], template["metadata"]["annotations"]
+    if annotations.pop(runtime_options.FILL_VOLUMES + container["name"], None):
+        _add_helpers(template["spec"], running["spec"])
     if annotations[names.PROCESS_ANNOTATION] != WEB:
         return tree
     tree["spec"]["strategy"] = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0}}

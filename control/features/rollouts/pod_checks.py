@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import application_helpers, readiness, rollouts, terminations
+from holdfast.api.objects import readiness, rollouts, terminations
 from holdfast.control.planning import event_history
 from holdfast.control.planning.pod_problems import status_problem, unready_cause
 
@@ -130,8 +130,7 @@ def examine(
             crashes = status.restartCount - excused.get((uid, status.name), 0)
             if crashes > (EARLY_RESTARTS_MAX if is_early else RESTARTS_MAX):
                 cause = f"{ended.reason or 'Error'}, exit code {ended.exitCode}"
-                subject = application_helpers.describe_container(pod, status.name)
-                text = f"{subject} restarted {crashes} times ({cause})"
+                text = f'container "{status.name}" restarted {crashes} times ({cause})'
                 return PodHealth(with_cause(f"pod {name}: {text}", cause_of(pod)), None, first_seen)
         if readiness.pod_ready(pod):
             continue

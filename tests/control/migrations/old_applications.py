@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
-from holdfast.api import codec
+from holdfast.api import codec, release
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.objects import applysets, configuration, dependencies, old_releases
 from holdfast.applications.controller.migration.migrator import ApplicationMigrator
@@ -98,4 +98,5 @@ class OldShop(Shop):
         await world.registry.raise_format(formats.APPLICATIONS)
         await applications.migrate_all(0)
         await self.write_row(pending, None)
+        await world.registry.raise_format(release.KNOWN)
         await self.world.settle()

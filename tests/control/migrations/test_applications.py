@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import itertools
 import json
 import re
 from typing import Any
@@ -13,8 +14,9 @@ from holdfast.api import codec
 from holdfast.api.applications.v1.applications_pb2 import ApplicationReleaseSpec
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.features.images import images, oci
-from holdfast.api.objects import applysets, old_releases, stable_addresses
+from holdfast.api.objects import application_helpers, applysets, old_releases, stable_addresses
 from holdfast.api.objects.kept_pods import CONFIG_HASH
+from holdfast.api.objects.pods import runtime_options
 from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.compiler import compile_application
 from holdfast.applications.controller.migration import leftovers, stored_plans
@@ -85,12 +87,24 @@ def process(trees: Any, key: names.ObjectName) -> Any:
             # A plain line of a Procfile runs without its shell.
             line = " ".join(container["args"]).removeprefix("/bin/sh -c exec ")
             container["args"] = line.replace("$(PORT)", "$PORT")
-    # A check or a hook with a hidden word gets busybox.
-    if not any("compose-volumes" in each["name"] for each in spec.get("initContainers", ())):
-        spec["initContainers"] = [
-            c for c in spec.get("initContainers", ()) if "tools" not in c["name"]
+    # The node fills the same paths, and a check or a hook with a hidden word gets busybox.
+    annotations, helpers = template["metadata"]["annotations"], spec.get("initContainers", ())
+    template["filled"] = sorted(
+        [
+            entry.removesuffix("=image")
+            for key in [*filter(runtime_options.is_fill, annotations)]
+            for entry in annotations.pop(key).split(",")
         ]
-        spec["volumes"] = [v for v in spec.get("volumes", ()) if not v["name"].startswith("tools")]
+        + [
+            path
+            for each in helpers
+            if each["name"].startswith(application_helpers.FILLER)
+            for path, target in itertools.pairwise(each["command"])
+            if target.startswith("/.compose/volumes/")
+        ]
+    )
+    spec["initContainers"] = [c for c in helpers if not application_helpers.is_container(c["name"])]
+    spec["volumes"] = [v for v in spec.get("volumes", ()) if not v["name"].startswith("tools")]
     return template
 
 

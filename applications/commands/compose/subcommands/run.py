@@ -169,7 +169,7 @@ async def _customize(
         run_pods.use_service_ports(pod, workload.message)
     if flags.volumes:
         claims = await run_workloads.declared_claims(cluster)
-        await run_pods.mount(cluster, pod.spec, flags.volumes, claims)
+        await run_pods.mount(cluster, pod, flags.volumes, claims)
     if user := flags.user or workload.user:
         await run_pods.set_user(cluster, pod, user)
 
