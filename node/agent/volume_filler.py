@@ -155,7 +155,8 @@ class _PodFill:
                     async with self._view(await self._image_of(container), container.image) as root:
                         work = partial(_fill, self.copier, root, fill.path, volume)
                         await self._when_free(work, volume)
-        except (OSError, VolumeError, ContainerRuntimeError) as error:
+        # A path with a null byte raises ValueError.
+        except (OSError, ValueError, VolumeError, ContainerRuntimeError) as error:
             reason = getattr(error, "strerror", None) or error
             raise OSError(f"the volume at {fill.path} could not be filled: {reason}") from None
 

@@ -53,7 +53,7 @@ class VolumeBusyError(Exception):
 def needs_fill(volume: int) -> bool:
     """Return whether a volume is empty or partly filled. This takes no lock, and writes nothing."""
     # In this order, files that are seen without a marker after them are complete.
-    return _is_empty(volume) or any(exists(name, volume) for name in _OWN_NAMES)
+    return _is_empty(volume) or _has_fill_state(volume)
 
 
 def fill(copier: TreeCopier, source: int | None, volume: int) -> None:
@@ -61,7 +61,7 @@ def fill(copier: TreeCopier, source: int | None, volume: int) -> None:
 
     Without a `source`, this only completes a fill that another pod has begun.
     """
-    if source is None and not any(exists(name, volume) for name in _OWN_NAMES):
+    if source is None and not _has_fill_state(volume):
         return
     with _locked(volume) as is_script_marker:
         is_torn = is_script_marker or exists(ABANDONED, volume)
@@ -71,14 +71,14 @@ def fill(copier: TreeCopier, source: int | None, volume: int) -> None:
             with _new_stage(volume) as stage:
                 copier.copy(source, stage, _DRAFT)
                 os.rename(_DRAFT, _READY, src_dir_fd=stage, dst_dir_fd=stage)
-                os.fsync(stage)
-            tree_copies.sync_directory(volume)
+                tree_copies.sync(stage)
+            tree_copies.sync(volume)
         with opened_directory(STAGE, volume) as stage, opened_directory(_READY, stage) as ready:
             for name in tree_copies.names_in(ready):
                 if name not in _OWN_NAMES:
                     copier.move(ready, volume, name, replace=is_torn)
             copier.set_access(volume, os.fstat(ready))
-        tree_copies.sync_directory(volume)
+        tree_copies.sync(volume)
         for name in (ABANDONED, STAGE):
             _remove_tree(name, volume)
         _unlink_marker(volume)
@@ -99,11 +99,9 @@ def abandon_script(volume: int) -> None:
 
 def give_if_new(copier: TreeCopier, volume: int, uid: int, gid: int) -> None:
     """Set the owner of a volume, unless it has files or an owner other than root (I13)."""
-    if not needs_fill(volume) or os.fstat(volume).st_uid:
-        return
-    if not any(exists(name, volume) for name in _OWN_NAMES):
+    if _is_empty(volume) and not _has_fill_state(volume) and not os.fstat(volume).st_uid:
         copier.set_owner(volume, uid, gid)
-        tree_copies.sync_directory(volume)
+        tree_copies.sync(volume)
 
 
 def needs_seed(volume: int) -> bool:
@@ -182,7 +180,7 @@ def _is_named(marker: int, volume: int) -> bool:
 def _unlink_marker(volume: int) -> None:
     with contextlib.suppress(FileNotFoundError):
         os.unlink(MARKER, dir_fd=volume)
-    tree_copies.sync_directory(volume)
+    tree_copies.sync(volume)
 
 
 @contextlib.contextmanager
@@ -197,6 +195,10 @@ def _is_ready(volume: int) -> bool:
     with contextlib.suppress(FileNotFoundError), opened_directory(STAGE, volume) as stage:
         return exists(_READY, stage)
     return False
+
+
+def _has_fill_state(volume: int) -> bool:
+    return any(exists(name, volume) for name in _OWN_NAMES)
 
 
 def _is_empty(volume: int) -> bool:

@@ -23,6 +23,7 @@ from pathlib import Path
 from holdfast.node.volumedata import directories, file_copies, inodes
 from holdfast.node.volumedata.mirror import DEPTH_MAX
 from holdfast.runtime.interface import USERNS_LENGTH
+from holdfast.system.files import atomic_files
 
 FSYNCS_MAX = 32
 """How many entries are flushed one by one. For more, flushing the whole file system is faster."""
@@ -93,7 +94,7 @@ class TreeCopier:
                     self.move(new, old, child, replace=replace, depth=depth + 1)
                 if replace:
                     self.set_access(old, os.fstat(new))
-                sync_directory(old)
+                sync(old)
             elif replace and not (is_directory(new) or is_directory(old)):
                 os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
 
@@ -141,7 +142,7 @@ class TreeCopier:
     def _finish(self, copy: int, status: os.stat_result) -> None:
         self._set_metadata(copy, status)
         if self._entries <= FSYNCS_MAX or self._is_fuse:
-            os.fsync(copy)
+            sync(copy)
 
     def _set_metadata(self, copy: int, status: os.stat_result) -> None:
         self.set_access(copy, status)
@@ -178,10 +179,9 @@ def exists(name: str, parent: int) -> bool:
     return True
 
 
-def sync_directory(handle: int) -> None:
-    """Make a directory's entries, owner and mode durable."""
-    with inodes.opened(inodes.path_of(handle), os.O_DIRECTORY) as directory:
-        os.fsync(directory)
+def sync(handle: int) -> None:
+    """Flush a directory or a regular file, with its owner and mode."""
+    atomic_files.sync(inodes.path_of(handle))
 
 
 def rename_new(name: str, source: int, new_name: str, target: int) -> bool:

@@ -112,6 +112,7 @@ sections:
       strict-groups.holdfast.dev/*: Pod | With `true`, a container's user gets no groups from the image's `/etc/group`, also on containerd 1.
       without-groups.holdfast.dev/*: Pod | The pod's `supplementalGroups` that a container does not get, with commas.
       volume-options.holdfast.dev/*: Pod | The owner of a Secret's or a ConfigMap's files in a volume, such as `uid=1000,gid=1000`. An `emptyDir` in memory can also have `mode=770`, `noexec`, `nosuid` and `nodev`.
+      fill-volumes.holdfast.dev/*: Pod | What the node [puts into a container's new volumes](volumes.md#filling-a-new-volume), such as `/data=image`.
       devices.holdfast.dev/*: Pod | The `hostPath` volumes that a container gets as [devices](admission.md#limits-and-devices), such as `stick=rw`.
       container.apparmor.security.beta.kubernetes.io/*: Pod | The older form of a container's `appArmorProfile`.
       controller.kubernetes.io/pod-deletion-cost: Pod | Pods with a lower cost are removed first when a ReplicaSet shrinks.

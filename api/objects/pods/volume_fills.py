@@ -55,8 +55,10 @@ def mount_of(container: core.Container, fill: VolumeFill) -> core.VolumeMount | 
 
 def parse(spec: core.PodSpec, container: core.Container, text: str) -> list[VolumeFill]:
     """Return a container's requests, in the order in which they apply. Raises ValueError."""
+    if not text:
+        return []
     fills = []
-    for entry in text.split(",") if text else ():
+    for entry in text.split(","):
         if not (match := _ENTRY.fullmatch(entry)):
             raise ValueError(
                 f'"{entry}" must be PATH=image, PATH=owner:UID:GID or PATH=seed:VOLUME'
