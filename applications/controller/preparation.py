@@ -26,7 +26,7 @@ from holdfast.applications.controller import (
 )
 from holdfast.applications.controller.release_writes import with_phase
 from holdfast.applications.controller.resolution import Resolver
-from holdfast.applications.model import descriptions, kinds, records, refusals
+from holdfast.applications.model import descriptions, kinds, records, request_errors
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.applications.planner import planner, steps, transitions
 from holdfast.control.controllers.reconcile import Decision, WriteAction
@@ -159,7 +159,7 @@ class Preparation:
     def _resolve(self, draft: _Draft) -> Decision:
         found = draft.resolver.advance(self._view, self._now)
         if found.errors:
-            raise refusals.error_of(found.errors)
+            raise request_errors.error_of(found.errors)
         if (images := found.images) is None:
             status = copy_of(self._release.status)
             release_writes.set_message(status, found.waiting)

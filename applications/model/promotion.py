@@ -13,7 +13,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.values.names import STORED_IMAGES, image_name, image_repository
-from holdfast.applications.model import build_arguments, descriptions, overrides, refusals, renames
+from holdfast.applications.model import (
+    build_arguments,
+    descriptions,
+    overrides,
+    renames,
+    request_errors,
+)
 from holdfast.applications.model.descriptions import Description
 from holdfast.applications.model.promoted_files import deployed_files
 from holdfast.system.text import phrases
@@ -160,7 +166,7 @@ def settled(
         _take_image(service, old)
     problems += _other_arguments(result, before, sides, choices, arguments)
     if problems:
-        raise refusals.error_of(problems)
+        raise request_errors.error_of(problems)
     theirs = build_arguments.by_image(sides.source)
     return build_arguments.recorded(result, sides.running, theirs), warnings
 

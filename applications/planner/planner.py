@@ -26,7 +26,7 @@ from holdfast.applications.model import (
     image_volumes,
     objects,
     records,
-    refusals,
+    request_errors,
     stored_variables,
 )
 from holdfast.applications.model.observation import variables_key
@@ -142,7 +142,7 @@ def plan(
     sources = [record for record in (basis.previous, basis.target) if record is not None]
     compiled = compilation.describe_objects(description, sources, _compile_facts(inputs), cache)
     if errors := [*volumes.errors, *compiled.errors]:
-        raise refusals.error_of(errors)
+        raise request_errors.error_of(errors)
     if policy.reports_compiler_warnings:
         warnings += compiled.warnings
 
@@ -200,7 +200,7 @@ def _plan_objects(inputs: PlanInputs, described: RecordedObjects) -> ReleasePlan
     wanted = object_changes.find(inputs, described)
     fallback = fallbacks.find(inputs)
     if problems := [*checks.problems(inputs, wanted, has_served=not fallback.is_first)]:
-        raise refusals.error_of(problems)
+        raise request_errors.error_of(problems)
     history = inputs.basis.history
     number = history[-1].status.number + 1 if history else 1
     return ReleasePlan(

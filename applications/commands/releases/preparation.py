@@ -17,7 +17,7 @@ from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
 from holdfast.applications.commands.projects import commits
-from holdfast.applications.model import objects, previews, privileges, records, refusals
+from holdfast.applications.model import objects, previews, privileges, records, request_errors
 from holdfast.applications.model.service_workloads import template_of
 from holdfast.applications.operations import operations
 
@@ -143,4 +143,4 @@ async def _check_pod_security(
                 rejections[planned.service] = error.message
     if rejections:
         problems = privileges.explain(plan.description, application.namespace, policy, rejections)
-        raise refusals.error_of(problems)
+        raise request_errors.error_of(problems)
