@@ -7,11 +7,9 @@ import functools
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api import codec
-from holdfast.api.bulk import batching, calls, object_watch, pending_references
+from holdfast.api.bulk import batching, calls, pending_references
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.bulk.pending_references import PendingObject
-from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds import Kind
 from holdfast.cli import session
@@ -47,6 +45,8 @@ async def create_and_print(
     is None for --dry-run=client. `namespace` applies to objects that specify none. `opts` holds
     the values of -o and --dry-run, and `success_text` is the past participle to print.
     """
+    from holdfast.api.bulk import object_watch
+
     failures = ErrorCollector()
     new_objects = list(new_objects)
     if client is not None:
@@ -88,6 +88,8 @@ async def _create_batch(
     client: Client | None, chunk: list[NewObject], keys: list[BulkKey], opts: dict[str, Any]
 ) -> list[Any]:
     """Create one batch, and return the created object or the ApiError for each item."""
+    from holdfast.api.client.events import Write, WriteVerb
+
     if client is None or opts["dry_run"] == "client":
         return [new.message for new in chunk]
     writes = [
@@ -100,6 +102,8 @@ async def _create_batch(
 
 def from_tree(tree: dict[str, Any]) -> NewObject:
     """Decode a JSON object that was generated from flags."""
+    from holdfast.api import codec
+
     kind, message = codec.decode_object(tree, discovery.by_kind)
     return NewObject(kind, message)
 

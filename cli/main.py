@@ -22,7 +22,6 @@ import click
 from holdfast.api.feature_table import register_features
 from holdfast.cli import (
     client_only,
-    deferred_imports,
     help_sections,
     programs,
     session,
@@ -34,13 +33,6 @@ from holdfast.cli.program_table import PROGRAMS
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
-
-GC_THRESHOLD = 100_000
-"""The garbage collector's threshold.
-
-At the default, collections during imports take a tenth of a short command's run time and free
-nothing.
-"""
 
 _COMMANDS: CommandTable = {
     "annotate": ("holdfast.cli.commands.label:annotate", "Set or remove annotations."),
@@ -158,8 +150,6 @@ class LazyCommandGroup(click.Group):
             if ctx.resilient_parsing:  # The shell asks for completions.
                 return None
             raise click.ClickException(client_only.missing_part_message(f"`holdfast {name}`"))
-        if name in client_only.LEFT_OUT_COMMANDS:  # It may replace Holdfast's own files.
-            deferred_imports.load_all()
         path, _, attribute = _COMMANDS[name][0].partition(":")
         module = importlib.import_module(path)
         command: click.Command = getattr(module, attribute or "command")
@@ -276,8 +266,6 @@ def cli(**_options: str | None) -> None:
 
 def main() -> None:
     """Run the `holdfast` script. This changes and ends the process, unlike `cli.main`."""
-    gc.set_threshold(GC_THRESHOLD)
-    deferred_imports.install()
     exit_codes: list[int] = []
     atexit.register(_exit_quickly, exit_codes)  # This runs after the handlers that follow it.
     try:

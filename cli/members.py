@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.rpc.v1 import cluster_pb2
 from holdfast.cli.output import reports
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.rpc.v1 import cluster_pb2
 
 _SERVICE = "/holdfast.api.rpc.v1.Cluster/"
 
@@ -36,6 +36,8 @@ async def list_members(client: Client) -> list[cluster_pb2.Member]:
 
 
 async def _change(client: Client, method: str, member: str) -> cluster_pb2.Member:
+    from holdfast.api.rpc.v1 import cluster_pb2
+
     request = cluster_pb2.MemberRequest(member=member)
     reply = await client.unary(_SERVICE + method, request, cluster_pb2.MemberReply.FromString)
     assert isinstance(reply, cluster_pb2.MemberReply)

@@ -6,10 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import kinds, selectors
+from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import owners, readiness
-from holdfast.cli.input import resource_args
+from holdfast.api.objects import readiness
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -23,6 +22,8 @@ async def resolve_pod(client: Client, word: str, namespace: str) -> Any:
     Among the pods of a workload or Service, a ready pod is preferred, then the first by name.
     A terminating pod, which may still be ready, is chosen only if there is no other.
     """
+    from holdfast.cli.input import resource_args
+
     if "/" not in word:
         return await client.get("pods", word, namespace)
     try:
@@ -43,6 +44,8 @@ async def resolve_pod(client: Client, word: str, namespace: str) -> Any:
 
 async def list_selected_pods(client: Client, resource: str, name: str, namespace: str) -> list[Any]:
     """Return the pods that a Service selects, or that belong to a workload."""
+    from holdfast.api import selectors
+
     owner = await client.get(resource, name, namespace)
     if resource == "services":
         labels = ",".join(f"{key}={value}" for key, value in sorted(owner.spec.selector.items()))
@@ -59,6 +62,8 @@ async def list_selected_pods(client: Client, resource: str, name: str, namespace
 
 def is_foreign(pod: Any, selecting: Any) -> bool:
     """Return whether `selecting` is a workload, and the pod belongs to another one."""
+    from holdfast.api.objects import owners
+
     controller = owners.controller_of(pod.metadata)
     if controller is None or not hasattr(selecting.spec, "template"):
         return False

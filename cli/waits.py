@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.bulk import object_watch
 from holdfast.api.bulk.batching import BulkKey
 
 if TYPE_CHECKING:
@@ -67,6 +66,8 @@ async def watch_object(
 
     Raises ApiError if the control plane is unreachable for about ten seconds.
     """
+    from holdfast.api.bulk import object_watch
+
     async for _key, message in object_watch.watch_objects(
         client, [BulkKey(resource, namespace, name)]
     ):

@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holdfast.api.client.events import Write
 from holdfast.api.errors import ApiError
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.client.events import Write
 
 ResultT = TypeVar("ResultT")
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from types import TracebackType
 from typing import Any, Self
@@ -250,6 +249,8 @@ class Caller:
 
     async def _wait_for_retry(self, policy: RetryPolicy, error: RpcError, address: str) -> None:
         """Sleep until the next attempt, or raise the error if there is to be none."""
+        import random
+
         api_error = self.refusal(error, address)
         pause_s = policy.pause_s(
             api_error,

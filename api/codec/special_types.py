@@ -9,13 +9,12 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 
 from holdfast.api.meta.v1 import meta_pb2 as meta
-from holdfast.api.values import quantity, times
+from holdfast.api.values import times
 
 INT32_MIN, INT32_MAX = -(2**31), 2**31 - 1
 STRING = 1  # the value of IntOrString.type for a string; 0 means an integer
@@ -45,8 +44,7 @@ def json_type_name(value: object) -> str:
     return JSON_TYPE_NAMES.get(type(value), type(value).__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class SpecialForm:
+class SpecialForm(NamedTuple):
     """The JSON representation of one message type."""
 
     write: Callable[[Any], Any]
@@ -71,6 +69,8 @@ def _write_quantity(message: meta.Quantity) -> str:
 
 
 def _read_quantity(message: meta.Quantity, value: object) -> None:
+    from holdfast.api.values import quantity
+
     if type(value) is str:
         message.string = quantity.canonical(value.strip())
     elif type(value) in (int, float):

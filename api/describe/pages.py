@@ -7,24 +7,12 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from importlib import import_module
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import codec
-from holdfast.api.describe import (
-    autoscalers,
-    configs,
-    layout,
-    network_policies,
-    nodes,
-    parts,
-    pods,
-    quotas,
-    services,
-    storage,
-    workloads,
-)
+from holdfast.api.describe import layout, parts
 from holdfast.api.describe.hooks import Page, describers
 from holdfast.api.describe.layout import DescribeBlock, Fields, Value
 from holdfast.api.describe.related import RelatedObjects
@@ -33,31 +21,31 @@ from holdfast.system.text import escapes
 if TYPE_CHECKING:
     from holdfast.api.kinds import Kind
 
-CORE_PAGES: Mapping[str, Callable[[], Page]] = MappingProxyType(
+CORE_PAGES: Mapping[str, tuple[str, str]] = MappingProxyType(
     {
-        "configmaps": lambda: configs.describe_config_map,
-        "daemonsets.apps": lambda: workloads.daemon_set,
-        "deployments.apps": lambda: workloads.deployment,
-        "endpointslices.discovery.k8s.io": lambda: services.endpoint_slice,
-        "events": lambda: configs.describe_event,
-        "horizontalpodautoscalers.autoscaling": lambda: autoscalers.describe_autoscaler,
-        "jobs.batch": lambda: workloads.describe_job,
-        "limitranges": lambda: quotas.limit_range,
-        "namespaces": lambda: configs.describe_namespace,
-        "networkpolicies.networking.k8s.io": lambda: network_policies.describe_network_policy,
-        "nodes": lambda: nodes.describe_node,
-        "persistentvolumeclaims": lambda: storage.describe_claim,
-        "persistentvolumes": lambda: storage.describe_volume,
-        "pods": lambda: pods.describe_pod,
-        "replicasets.apps": lambda: workloads.replica_set,
-        "replicationcontrollers": lambda: workloads.replica_set,
-        "resourcequotas": lambda: quotas.resource_quota,
-        "secrets": lambda: configs.describe_secret,
-        "services": lambda: services.describe_service,
-        "storageclasses.storage.k8s.io": lambda: storage.storage_class,
+        "configmaps": ("configs", "describe_config_map"),
+        "daemonsets.apps": ("workloads", "daemon_set"),
+        "deployments.apps": ("workloads", "deployment"),
+        "endpointslices.discovery.k8s.io": ("services", "endpoint_slice"),
+        "events": ("configs", "describe_event"),
+        "horizontalpodautoscalers.autoscaling": ("autoscalers", "describe_autoscaler"),
+        "jobs.batch": ("workloads", "describe_job"),
+        "limitranges": ("quotas", "limit_range"),
+        "namespaces": ("configs", "describe_namespace"),
+        "networkpolicies.networking.k8s.io": ("network_policies", "describe_network_policy"),
+        "nodes": ("nodes", "describe_node"),
+        "persistentvolumeclaims": ("storage", "describe_claim"),
+        "persistentvolumes": ("storage", "describe_volume"),
+        "pods": ("pods", "describe_pod"),
+        "replicasets.apps": ("workloads", "replica_set"),
+        "replicationcontrollers": ("workloads", "replica_set"),
+        "resourcequotas": ("quotas", "resource_quota"),
+        "secrets": ("configs", "describe_secret"),
+        "services": ("services", "describe_service"),
+        "storageclasses.storage.k8s.io": ("storage", "storage_class"),
     }
 )
-"""The core's pages, as functions, so that a command loads only the one that it shows.
+"""The core's pages by module and function, so that a command loads only the one that it shows.
 
 A kind that has none here or in a feature gets the generic page.
 """
@@ -68,14 +56,23 @@ _SHOWN_ABOVE = ("metadata", "apiVersion", "kind")  # top-level fields that are n
 
 def describe(kind: Kind, message: Any, related: RelatedObjects, now: float) -> str:
     """Return the description of an object as text. `now` is in Unix seconds."""
-    core_page = CORE_PAGES.get(kind.resource)
-    page = core_page() if core_page else describers().pages.get(kind.resource)
-    fields = (page or describe_object)(message, related, now)
+    fields = _page_of(kind.resource)(message, related, now)
     return escapes.escape("\n".join(layout.render(fields)))
+
+
+def _page_of(resource: str) -> Page:
+    if resource not in CORE_PAGES:
+        return describers().pages.get(resource, describe_object)
+    module, function = CORE_PAGES[resource]
+    page: Page = getattr(import_module(f"{__package__}.{module}"), function)
+    return page
 
 
 def describe_object(message: Any, related: RelatedObjects, now: float) -> Fields:
     """Describe any object by its metadata, its other fields and its events."""
+    from holdfast.api import codec
+    from holdfast.api.describe import workloads
+
     tree = codec.to_json(message)
     return [
         *parts.metadata_fields(message),

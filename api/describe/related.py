@@ -10,11 +10,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import selectors
 from holdfast.api.describe.hooks import describers
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import network_policy, owners, readiness
-from holdfast.api.objects.storage import claims
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -57,8 +54,9 @@ async def fetch_related(
     if events and kind.resource != "events":
         with _if_allowed(related):
             related.events = await _events(client, kind, message)
-    with _if_allowed(related):
-        await _fetch_non_events(client, kind, message, related)
+    if kind.resource not in _WITHOUT_RELATED:
+        with _if_allowed(related):
+            await _fetch_non_events(client, kind, message, related)
     return related
 
 
@@ -77,9 +75,11 @@ async def _fetch_non_events(
     client: Client, kind: Kind, message: Any, related: RelatedObjects
 ) -> None:
     """Fetch the related objects other than Events into `related`."""
+    from holdfast.api import selectors
+    from holdfast.api.objects import network_policy, owners, readiness
+    from holdfast.api.objects.storage import claims
+
     name, namespace = message.metadata.name, message.metadata.namespace
-    if kind.resource in _WITHOUT_RELATED:
-        return
     if kind.resource == "nodes":
         listing = await client.list("pods", fields=f"spec.nodeName={name}")
         related.pods = listing.objects

@@ -14,7 +14,7 @@ from holdfast.api.describe import parts, pods
 from holdfast.api.describe.layout import Fields
 from holdfast.api.describe.related import RelatedObjects
 from holdfast.api.kinds import cells
-from holdfast.api.objects import configuration, intorstring, reloader, rollouts
+from holdfast.api.objects import configuration, intorstring, reloader
 from holdfast.api.rollout import status
 
 PHASES = ("Running", "Pending", "Succeeded", "Failed")
@@ -160,6 +160,8 @@ def _phases(related: RelatedObjects) -> str:
 
 def rollout_fields(message: Any) -> Fields:
     """Return the policy and the state of a supervised workload, and nothing for other objects."""
+    from holdfast.api.objects import rollouts
+
     policy = rollouts.policy_of(message) if message.DESCRIPTOR.name in _ROLLOUT_KINDS else None
     if policy is None:
         return []

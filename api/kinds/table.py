@@ -20,12 +20,13 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.feature_table import register_features
-from holdfast.api.kinds.declaration import BuiltinKind, VersionConversion
 from holdfast.api.kinds.kind import Kind, split_version
 from holdfast.api.kinds.subresources import SUBRESOURCES
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
+
+    from holdfast.api.kinds.declaration import BuiltinKind, VersionConversion
 
 _DECLARATIONS = "holdfast.api.builtin"
 """The package that is searched for declarations.

@@ -26,10 +26,9 @@ import os
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from holdfast.api.client.endpoint import Endpoint, token_listener
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig import identities
 from holdfast.api.kubeconfig.edits import use_context
@@ -45,6 +44,9 @@ from holdfast.api.kubeconfig.files import (
     save,
 )
 from holdfast.api.transport.routes import ServerRoute, parse_proxy_url
+
+if TYPE_CHECKING:
+    from holdfast.api.client.endpoint import Endpoint
 
 __all__ = [
     "EXTENSION",
@@ -123,6 +125,8 @@ def load_admin(path: Path) -> Endpoint:
 
 def endpoint(config: Config, context: str | None = None) -> Endpoint:
     """Return the endpoint of a context in `config`, by default the current one. Raises ApiError."""
+    from holdfast.api.client.endpoint import Endpoint, token_listener
+
     name = context or config.current
     if not name:
         raise ApiError(

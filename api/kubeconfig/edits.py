@@ -9,11 +9,13 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from holdfast.api.client.endpoint import Endpoint
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kubeconfig.files import SECTIONS, Config, entry_of, parse, read, save
+
+if TYPE_CHECKING:
+    from holdfast.api.client.endpoint import Endpoint
 
 _REDACTIONS = {
     "certificate-authority-data": "DATA+OMITTED",

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import io
-import json
 import os
 import ssl
 import subprocess
@@ -89,6 +88,8 @@ def _discover(cluster: Mapping[str, Any], owner: str, origin: Path) -> str:
 
 def _run_plugin(plugin: Any, cluster: Mapping[str, Any], origin: Path) -> dict[str, str]:
     """Return the user's fields for the ExecCredential that a plugin prints."""
+    import json
+
     owner = f"the credential plugin in {origin}"
     try:
         is_interactive = sys.stdin.isatty() and plugin.get("interactiveMode") != "Never"

@@ -6,7 +6,6 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import base64
-import hashlib
 
 PART_OF = "applyset.kubernetes.io/part-of"
 ID = "applyset.kubernetes.io/id"
@@ -15,5 +14,7 @@ NAMESPACES = "applyset.kubernetes.io/additional-namespaces"
 
 def id_of(name: str, namespace: str, kind: str, group: str = "") -> str:
     """Return the ID of the set that has this parent."""
+    import hashlib
+
     digest = hashlib.sha256(f"{name}.{namespace}.{kind}.{group}".encode()).digest()
     return f"applyset-{base64.urlsafe_b64encode(digest).decode().rstrip('=')}-v1"

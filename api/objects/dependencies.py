@@ -18,16 +18,7 @@ from holdfast.api import kinds
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import waiting
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import (
-    application_helpers,
-    completion,
-    conditions,
-    configuration,
-    owners,
-    records,
-    rollouts,
-    templates,
-)
+from holdfast.api.objects import completion, conditions, owners, records, templates
 from holdfast.api.values import names
 from holdfast.system.structures.sized_caches import sized_cache
 
@@ -291,6 +282,8 @@ def revision(workload: Any) -> str:
 
     Kinds without revisions start only once, so their hash is a constant.
     """
+    from holdfast.api.objects import configuration
+
     if workload.DESCRIPTOR.name not in _REVISION_LABELS:
         return "1"
     template, record = workload.spec.template, configuration.record_of(workload)
@@ -304,10 +297,12 @@ def revision(workload: Any) -> str:
 def _hash_of(
     template_type: Any,
     data: bytes,
-    renames: tuple[tuple[configuration.SourceKey, str], ...],
+    renames: tuple[tuple[tuple[str, str], str], ...],
     collision_count: int,
 ) -> str:
-    """Each examination of a workload that has dependencies asks for this several times."""
+    """Return the hash of a template. Each examination of a workload asks several times."""
+    from holdfast.api.objects import configuration
+
     template = configuration.renamed(template_type.FromString(data), dict(renames))
     return templates.hash(template, collision_count)
 
@@ -375,6 +370,8 @@ def awaited_text(workload: Any) -> str:
 
 def failure_of(dependency: Dependency, target: Any) -> str:
     """Return a clause such as "has failed" if the dependency is not met without help, or ""."""
+    from holdfast.api.objects import application_helpers, rollouts
+
     if target is None or target.metadata.HasField("deletionTimestamp"):
         return ""
     if dependency.resource == JOBS and conditions.is_true(target.status.conditions, "Failed"):

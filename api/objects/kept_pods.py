@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import completion, readiness, terminations
+from holdfast.api.objects import completion, readiness
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 
 if TYPE_CHECKING:
@@ -58,6 +58,8 @@ def mark_stopped(pod: Pod) -> None:
 
 def was_shut_down(pod: Pod) -> bool:
     """Return whether a pod that keeps its files was terminated because its machine shut down."""
+    from holdfast.api.objects import terminations
+
     return pod.status.reason == terminations.NODE_SHUTDOWN and keeps_files(pod)
 
 

@@ -16,11 +16,12 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.api.objects import conditions, records
-from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.values import times
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
+
+    from holdfast.api.objects.field_errors import FieldErrors
 
 PREFIX = "holdfast.dev/"
 AUTO_ROLLBACK = "holdfast.dev/auto-rollback"
@@ -305,6 +306,8 @@ def _violations(workload: Any) -> Iterator[tuple[str, str, str]]:
 
 def validate(new: Any, old: Any) -> FieldErrors:
     """Return the errors in a workload's annotations, except those that `old` has too."""
+    from holdfast.api.objects.field_errors import FieldErrors
+
     errors = FieldErrors()
     for key, text, rule in _violations(new):
         if old is None or (key, text, rule) not in _violations(old):

@@ -8,7 +8,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import hashlib
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -25,6 +24,8 @@ def hash(template: core.PodTemplateSpec, collision_count: int = 0) -> str:  # no
     `collision_count` is the Deployment's `status.collisionCount`. It changes the hash when another
     ReplicaSet already has the name.
     """
+    import hashlib
+
     digest = hashlib.sha256(template.SerializeToString(deterministic=True))
     if collision_count:
         digest.update(b"#%d" % collision_count)

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import port_grants
 from holdfast.api.podsecurity.levels import PRIVILEGED, PodSecurityLevel, parse_labels
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Namespace
+    from holdfast.api.objects import port_grants
 
 
 class NamespacePolicy(NamedTuple):
@@ -23,6 +23,8 @@ class NamespacePolicy(NamedTuple):
     @classmethod
     def of(cls, namespace: Namespace) -> NamespacePolicy:
         """Return the policy of a namespace."""
+        from holdfast.api.objects import port_grants
+
         modes, _ = parse_labels(namespace.metadata.labels)
         return cls(modes.enforce, port_grants.granted(namespace))
 

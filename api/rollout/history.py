@@ -6,7 +6,6 @@ import json
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import codec
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import conditions, configuration, rollouts
 from holdfast.api.objects.labels import RESTARTED_AT
@@ -42,6 +41,8 @@ async def fetch_revisions(
 
 def pod_template(revision: Any) -> dict[str, Any]:
     """Return the pod template of a ReplicaSet or ControllerRevision as the user wrote it."""
+    from holdfast.api import codec
+
     if hasattr(revision, "data"):
         template: dict[str, Any] = json.loads(revision.data.raw)["spec"]["template"]
         template.pop("$patch", None)
@@ -59,6 +60,8 @@ async def roll_back(
     Returns the revision's number and whether the template had to change. Raises ApiError if the
     workload is paused or the revision does not exist.
     """
+    from holdfast.api import codec
+
     workload, revisions = await fetch_revisions(client, kind, namespace, name)
     _check_not_paused(workload)
     target = status.find_revision(workload, revisions, to_revision, kind.singular)

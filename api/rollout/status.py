@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import dependencies, owners, readiness, rollouts, terminations
+from holdfast.api.objects import readiness, terminations
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1 import apps_pb2 as apps
@@ -37,6 +37,8 @@ def _supervised_status(workload: Any, subject: str, waiting: str) -> RolloutStat
 
     Raises ApiError if the workload was rolled back.
     """
+    from holdfast.api.objects import dependencies, rollouts
+
     if (action := rollouts.action_of(workload)) and rollouts.policy_of(workload):
         return RolloutStatus(f"{waiting}{action} is requested...", False)
     if failure := rollouts.true_condition(workload, rollouts.ROLLED_BACK):
@@ -189,6 +191,8 @@ def controller_revisions(
     owner: apps.DaemonSet | apps.StatefulSet, candidates: Iterable[apps.ControllerRevision]
 ) -> list[tuple[int, apps.ControllerRevision]]:
     """Return the `candidates` that `owner` controls, with their numbers, oldest first."""
+    from holdfast.api.objects import owners
+
     uid = owner.metadata.uid
     owned = [revision for revision in candidates if owners.is_controlled_by(revision.metadata, uid)]
     return sorted(((revision.revision, revision) for revision in owned), key=lambda pair: pair[0])
@@ -225,5 +229,7 @@ def find_revision(
 
 
 def _has_failed(revision: Any) -> bool:
+    from holdfast.api.objects import rollouts
+
     record = rollouts.record_of(revision)
     return record is not None and record.phase is rollouts.RevisionPhase.FAILED

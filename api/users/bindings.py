@@ -10,13 +10,13 @@ import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.identity import for_service_account
 from holdfast.api.objects.rbac_subjects import BINDINGS, CLUSTER_BINDINGS
 from holdfast.api.rbac.v1.rbac_pb2 import ClusterRoleBinding, RoleBinding, Subject
 from holdfast.api.users import LABEL
 
 if TYPE_CHECKING:
+    from holdfast.api.client.events import Write
     from holdfast.api.core.v1.core_pb2 import ServiceAccount
 
 USER, GROUP, ACCOUNT = SUBJECT_KINDS = ("User", "Group", "ServiceAccount")
@@ -72,6 +72,8 @@ def binding_name(subject: SubjectKey, role: str) -> str:
 
 def grant(subject: SubjectKey, role: str, scope: str) -> Write:
     """Return the write that binds a ClusterRole in a namespace, or for "" in the whole cluster."""
+    from holdfast.api.client.events import Write, WriteVerb
+
     binding = RoleBinding() if scope else ClusterRoleBinding()
     binding.metadata.name = binding_name(subject, role)
     binding.roleRef.kind, binding.roleRef.name = "ClusterRole", role

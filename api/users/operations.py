@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from holdfast.api.bulk.calls import write_together
-from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.core.v1.core_pb2 import Namespace, ServiceAccount
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects.network_policy import RESOURCE as POLICIES
@@ -25,6 +24,7 @@ from holdfast.api.users.confinement import ENFORCE, TeamNamespace
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.client.events import Write
     from holdfast.api.rbac.v1.rbac_pb2 import ClusterRole
 
 ACCOUNTS = "serviceaccounts"
@@ -83,6 +83,8 @@ async def add_user(
 
 
 def _new_account(subject: SubjectKey) -> Write:
+    from holdfast.api.client.events import Write, WriteVerb
+
     account = ServiceAccount()
     account.metadata.name = subject.name
     account.metadata.labels.update({LABEL: "true"})

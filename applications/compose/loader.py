@@ -14,21 +14,22 @@ import posixpath
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holdfast.api.errors import ApiError
 from holdfast.applications.compose import documents, environments, projects, schema, variables
 from holdfast.applications.compose.documents import ComposeDocument
 from holdfast.applications.compose.environments import EnvironmentPart, Environments
 from holdfast.applications.compose.errors import invalid, located
-from holdfast.applications.compose.folders import FolderScan
 from holdfast.applications.compose.known_values import DOTENV, KnownValues, ValueLedger
 from holdfast.applications.compose.projects import ComposeProject
 from holdfast.applications.compose.remarks import LoadRemarks
 from holdfast.applications.compose.short_forms import CutCommand
 from holdfast.applications.compose.value_scopes import EnvFile, ValueScope
-from holdfast.applications.model import validation
 from holdfast.applications.model.templates import is_private, names_in
+
+if TYPE_CHECKING:
+    from holdfast.applications.compose.folders import FolderScan
 
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDE_NAMES = (
@@ -336,6 +337,8 @@ class _Loader:
         self, paths: Sequence[str], scope: _Scope, parts: Sequence[EnvironmentPart] = ()
     ) -> dict[str, Any]:
         """Return the merged files and parts of an environment, with the variables resolved."""
+        from holdfast.applications.model import validation
+
         model: dict[str, Any] = {}
         for path in paths:
             for document in self._documents(path, scope):

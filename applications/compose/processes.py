@@ -13,20 +13,23 @@ import posixpath
 import re
 import shlex
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from holdfast.api.applications.v1.applications_pb2 import HealthSettings, ServiceValues
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.labels import ARCHITECTURE_LABEL
 from holdfast.api.objects.pods import probes
 from holdfast.api.values import names, quantity, times
-from holdfast.applications.compose import extension, hooks
+from holdfast.applications.compose import hooks
 from holdfast.applications.compose.projects import ComposeProject, program_of
-from holdfast.applications.compose.reading import ServiceReading, Tree
 from holdfast.applications.compose.variables import InterpolatedText
 from holdfast.applications.model import health_checks, templates
 from holdfast.applications.model.names import digest
 from holdfast.applications.model.templates import to_bytes
 from holdfast.applications.model.users import ID
+
+if TYPE_CHECKING:
+    from holdfast.applications.compose.reading import ServiceReading, Tree
 
 _COUNT_MAX = 2**31 - 1
 _SIGNALS = dict(
@@ -225,6 +228,8 @@ def _code_of(project: ComposeProject, name: str) -> str:
 
 
 def _describe_commands(service: ServiceReading, writer: TemplateWriter) -> None:
+    from holdfast.applications.compose import extension
+
     model, spec = service.model, service.spec
     entrypoint, command = program_of(model)
     if model["entrypoint"] is not None and not entrypoint:

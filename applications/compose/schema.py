@@ -9,7 +9,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import ctypes
 import difflib
 import json
 import posixpath
@@ -19,7 +18,6 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from holdfast.api.features.gateway import exposure
-from holdfast.api.values import cron
 from holdfast.applications.compose import short_forms
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.compose.variables import InterpolatedText
@@ -80,6 +78,8 @@ def _parse_count(text: str) -> int:
 
 def _parse_number(text: str) -> float:
     """Parse a number into the shortest decimal that has the same 32 bits, which Compose keeps."""
+    import ctypes
+
     if not re.fullmatch(short_forms.NUMBER, text) or float(text) >= 2**31:
         raise ValueError(f'must be a number such as 0.5, not "{text}"')
     stored = ctypes.c_float(float(text)).value
@@ -424,6 +424,18 @@ def _release(value: Any, path: str) -> str:
     return InterpolatedText.joined(words, shlex.join)
 
 
+def _parse_schedule(text: str) -> object:
+    from holdfast.api.values import cron
+
+    return cron.parse(text)
+
+
+def _parse_time_zone(text: str) -> object:
+    from holdfast.api.values import cron
+
+    return cron.zone(text)
+
+
 _EXTENSION = _struct(
     {
         **_fields(_list(_scalar(_parse_host), or_single=True), "hosts redirects"),
@@ -433,8 +445,8 @@ _EXTENSION = _struct(
         "health_path": _scalar(_parse_path),
         "release": _release,
         "backup": _boolean,
-        "schedule": _checked(lambda text: cron.parse(text)),
-        "time_zone": _checked(lambda text: cron.zone(text)),
+        "schedule": _checked(_parse_schedule),
+        "time_zone": _checked(_parse_time_zone),
     },
     owner=EXTENSION,
 )

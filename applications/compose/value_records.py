@@ -13,13 +13,10 @@ from dataclasses import dataclass, field
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationValues, EnvFileValues
 from holdfast.api.values import names
-from holdfast.applications.compose import stored_names
 from holdfast.applications.compose.errors import invalid
-from holdfast.applications.compose.stored_names import FileValue
 from holdfast.applications.compose.stored_values import StoredValues, record_of
 from holdfast.applications.compose.value_rule import Objection, ValueChoice, ValueOrigin
 from holdfast.applications.model.templates import expand, names_in, to_bytes
-from holdfast.applications.model.value_updates import still_stored
 
 _LASTING = (ValueOrigin.CLUSTER, ValueOrigin.UNTRACKED)
 """The origins of the values that the cluster has after the release."""
@@ -86,6 +83,10 @@ def _describe_update(
     uses: ValueUses, cluster: StoredValues, values: ApplicationValues
 ) -> dict[str, dict[str, str]]:
     """Say what a deploy stores, and return the stored variable of each name in each env file."""
+    from holdfast.applications.compose import stored_names
+    from holdfast.applications.compose.stored_names import FileValue
+    from holdfast.applications.model.value_updates import still_stored
+
     bound = {path: cluster.bound_in(path) for path in uses.files}
     referred = {name: _stored_for(name, each, cluster) for name, each in uses.references.items()}
     filed = [

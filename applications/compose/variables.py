@@ -15,7 +15,6 @@ from typing import Any, NamedTuple, Self
 
 import orjson
 
-from holdfast.api import codec
 from holdfast.applications.compose.errors import invalid, located
 from holdfast.applications.model import templates
 from holdfast.applications.model.templates import Interpolator, is_private
@@ -188,6 +187,8 @@ class FileInterpolator:
 
 def decode(data: bytes) -> str:
     """Return the text of an env file, with universal newlines. Raises ApiError."""
+    from holdfast.api import codec
+
     return io.StringIO(codec.decode_text(data), newline=None).read()
 
 

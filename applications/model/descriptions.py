@@ -28,7 +28,6 @@ from holdfast.api.applications.v1.applications_pb2 import (
 )
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import rollouts
 from holdfast.api.values.names import label
 from holdfast.applications.model import names, templates
 from holdfast.applications.model.templates import to_text
@@ -139,6 +138,8 @@ def replicas_of(service: ApplicationService) -> int:
 
 def watch_s(spec: ApplicationSpec) -> float:
     """Return how long a release watches its new pods, unless a Deployment was edited to differ."""
+    from holdfast.api.objects import rollouts
+
     stated_s = stated_watch_s(spec)
     return float(rollouts.DEFAULT_WINDOW_S if stated_s is None else stated_s)
 

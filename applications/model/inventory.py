@@ -11,7 +11,6 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects.application_labels import application_in, holds_variables
-from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.applications.model import names
 from holdfast.applications.model.names import CLAIM, ObjectName
 from holdfast.applications.model.service_workloads import template_of
@@ -72,6 +71,8 @@ def listed(live: Mapping[ObjectName, UnknownObject]) -> list[ApplicationObject]:
 
 def stop_order(objects: Sequence[ApplicationObject]) -> list[list[ApplicationObject]]:
     """Return the workloads in groups, each before the groups that it depends on."""
+    from holdfast.api.objects.dependencies import DEPENDS_ON
+
     workloads = {item.reference: item for item in objects if item.is_workload}
     sorter: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
     for key, workload in workloads.items():

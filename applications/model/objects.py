@@ -15,18 +15,18 @@ from holdfast.api import codec, kinds
 from holdfast.api.core.v1.core_pb2 import PodTemplateSpec
 from holdfast.api.kinds.table import declarations
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import configuration
 from holdfast.api.objects.kept_pods import CONFIG_HASH
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.release_marks import DESCRIBED, RECREATED_BY, RELEASE
 from holdfast.applications.model import records
-from holdfast.applications.model.merge import Tree, merge
 from holdfast.applications.model.names import API_VERSIONS, WORKLOADS, ObjectName
 from holdfast.applications.model.records import ObjectChange
 from holdfast.system.structures.sized_caches import sized_cache
 
 if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject, UnknownObject
+    from holdfast.api.objects.configuration import SourceKey
+    from holdfast.applications.model.merge import Tree
 
 BOOKKEEPING = (DESCRIBED, LAST_APPLIED, RELEASE)
 """The annotations whose change alone leaves an object as it is."""
@@ -74,6 +74,8 @@ def updated(change: ObjectChange, live: ApiObject) -> UnknownObject | None:
 
     Raises ApiError if a tree cannot be decoded.
     """
+    from holdfast.applications.model.merge import merge
+
     assert change.after is not None
     current = _to_json(live)
     merged = merge(change.before or {}, change.after, current).tree
@@ -188,6 +190,8 @@ def sources_of(tree: Tree | None) -> dict[ObjectName, str]:
 
     The two names differ after `rollout undo`, which puts the names of copies into a template.
     """
+    from holdfast.api.objects import configuration
+
     if tree is None or not (template := template_of(tree)):
         return {}
     record = configuration.decode_record(annotations_of(tree).get(configuration.RECORD, ""))
@@ -197,13 +201,17 @@ def sources_of(tree: Tree | None) -> dict[ObjectName, str]:
 
 
 @sized_cache(2048, 4 << 20)
-def _read_by(template: str) -> tuple[configuration.SourceKey, ...]:
-    """A plan asks this many times for each workload, and the next plan mostly for the same ones."""
+def _read_by(template: str) -> tuple[SourceKey, ...]:
+    """Return the Secrets and ConfigMaps that a template reads. A plan asks this many times."""
+    from holdfast.api.objects import configuration
+
     return (*configuration.used_keys(codec.from_json(PodTemplateSpec, json.loads(template))[0]),)
 
 
 def with_sources(tree: Tree, renames: Mapping[ObjectName, str]) -> Tree:
     """Return a workload that reads other ConfigMaps and Secrets."""
+    from holdfast.api.objects import configuration
+
     if not (renames := {key: name for key, name in renames.items() if name != key[1]}):
         return tree
     result = normalized(tree)

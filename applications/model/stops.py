@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.apps.v1.apps_pb2 import Deployment
 from holdfast.api.objects import completion, release_marks
-from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.applications.model import objects
 from holdfast.applications.model.names import WORKLOADS
@@ -91,6 +90,8 @@ def starts_over(new: RollingWorkload, old: RollingWorkload | None) -> bool:
 
 def dependencies_of(workload: Tree) -> list[ObjectName]:
     """Return the Deployments without which a workload's pods do not start."""
+    from holdfast.api.objects.dependencies import DEPENDS_ON
+
     text = objects.annotations_of(workload).get(DEPENDS_ON, "")
     return [("Deployment", name) for name in re.findall(r"\bdeployment/([\w.-]+)", text)]
 

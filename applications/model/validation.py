@@ -21,9 +21,8 @@ from holdfast.api.messages import set_defaults
 from holdfast.api.networking.v1.networking_pb2 import HTTPIngressPath
 from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
 from holdfast.api.objects.pods import defaults, runtime_options, sysctls, volume_options, volumes
-from holdfast.api.objects.pods import spec as pod_spec
-from holdfast.api.values import cron, quantity
 from holdfast.api.values import names as name_rules
+from holdfast.api.values import quantity
 from holdfast.applications.model import descriptions, templates
 from holdfast.applications.model.descriptions import (
     PROJECT,
@@ -342,6 +341,8 @@ def _process(service: api.ApplicationService, path: str, errors: FieldErrors) ->
 
 
 def _lifetime(service: api.ApplicationService, path: str, errors: FieldErrors) -> None:
+    from holdfast.api.values import cron
+
     errors.one_of(f"{path}.mode", service.mode, tuple(ServiceMode))
     errors.not_negative(f"{path}.replicas", service.replicas)
     errors.not_negative(f"{path}.retries", service.retries)
@@ -388,6 +389,8 @@ def _preparation(service: api.ApplicationService, path: str, errors: FieldErrors
 
 def _pod(service: api.ApplicationService, path: str, errors: FieldErrors) -> None:
     """Validate the fields that go into a pod as they are, by the rules for pods."""
+    from holdfast.api.objects.pods import spec as pod_spec
+
     settings = service.pod
     container = core.Container(
         name="service",

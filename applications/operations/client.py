@@ -8,7 +8,7 @@ Every function raises ApiError.
 from __future__ import annotations
 
 import asyncio
-import secrets
+import os
 import shlex
 from collections.abc import AsyncGenerator, Callable, Collection, Iterable
 from contextlib import aclosing
@@ -26,7 +26,6 @@ from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.backups import client as backups_client
 from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.objects.application_labels import SITES, application_in, holds_variables
 from holdfast.api.objects.storage import claims, replicated
@@ -211,22 +210,31 @@ class ApplicationClient:
         )
         starts = range(0, len(values), records.PART_BYTES_MAX)
         rest = (ReleasePlanRequest(values=values[i : i + starts.step]) for i in starts)
-        plan: ReleasePlanReply = await self.client.stream_unary(
-            f"/{SERVICE}/Plan", [first, *rest], ReleasePlanReply.FromString, timeout_s=PLAN_S
-        )
+        path, read = f"/{SERVICE}/Plan", ReleasePlanReply.FromString
+        try:
+            plan: ReleasePlanReply = await self.client.stream_unary(
+                path, [first, *rest], read, timeout_s=PLAN_S
+            )
+        except ApiError as error:
+            if error.reason is not Reason.METHOD_NOT_ALLOWED:
+                raise
+            message = "the leader is too old for the dry run of a release: upgrade the cluster"
+            raise ApiError(error.reason, message) from None
         if plan.HasField("error"):
             raise ApiError(Reason(plan.error.reason), plan.error.message)
         return plan
 
     async def check_changeable(self) -> None:
         """Raise ApiError if the user may not read Applications, or they are being migrated."""
+        from holdfast.api.features.backups import client as backups_client
+
         client, namespace = self.client, self.namespace
         await client.list(APPLICATIONS, namespace, limit=1)
         # Only the server knows whether its migration is over, and it says so to any request.
         if await backups_client.may_create(client, RELEASES, namespace):
             probe = ApplicationRelease()
             probe.metadata.generateName = "check-"
-            probe.spec.application = probe.spec.description.name = f"check-{secrets.token_hex(5)}"
+            probe.spec.application = probe.spec.description.name = f"check-{_token()}"
             with tolerating(Reason.NOT_FOUND):
                 await client.create(RELEASES, probe, namespace, dry_run=True)
 
@@ -244,7 +252,7 @@ class ApplicationClient:
         if dry_run:
             return tried
         if request.values is not None:
-            arguments = self.object_name, self.namespace, request.values, secrets.token_hex(5)
+            arguments = self.object_name, self.namespace, request.values, _token()
             for secret in await asyncio.to_thread(records.value_secrets, *arguments):
                 await self.client.create("secrets", secret)
                 release.spec.valueSecrets.append(secret.metadata.name)
@@ -368,6 +376,11 @@ def _among(
             return ApplicationClient(client, namespace, name, is_site, object_name, each)
     object_name = choose_object_name(name, neighbors, is_site=is_site)
     return ApplicationClient(client, namespace, name, is_site, object_name)
+
+
+def _token() -> str:
+    """Return a random word that makes a name unique."""
+    return os.urandom(5).hex()
 
 
 async def _stored(client: Client, namespace: str) -> list[Application]:

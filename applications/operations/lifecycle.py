@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects import completion, grace_periods, kept_pods, readiness
 from holdfast.api.objects.labels import RESTARTED_AT
-from holdfast.api.rollout import history
 from holdfast.applications.model import (
     descriptions,
     handovers,
@@ -35,8 +34,7 @@ from holdfast.applications.model import (
 )
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.applications.model.service_workloads import has_ended
-from holdfast.applications.operations import container_restarts, operations, services, stand_ins
-from holdfast.applications.operations.removal import STOP_MARGIN_S, wait_until_gone
+from holdfast.applications.operations import operations, services, stand_ins
 from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
@@ -214,6 +212,8 @@ async def restart(
 
 def _replacement_patch(deployed: _Deployed, service: DeployedService, now: datetime) -> Tree:
     """Return the patch that replaces the pods. Those that stop first hand their files on."""
+    from holdfast.api.rollout import history
+
     discards_files = deployed.application.is_site or deployed.options.discards_files
     mark = RESTARTED_AT if discards_files else kept_pods.RESTARTED_AT
     patch = history.restart_patch(service.workload.message, now, mark)
@@ -226,6 +226,8 @@ async def _restart_in_turn(
     deployed: _Deployed, group: Sequence[DeployedService]
 ) -> list[DeployedService]:
     """Restart the services that start first, pod by pod, and return those that need no new pods."""
+    from holdfast.applications.operations import container_restarts
+
     application, observer = deployed.application, deployed.observer
     if observer is None or application.is_site:
         return []
@@ -252,6 +254,8 @@ async def _restart_at_once(
     deployed: _Deployed, group: Sequence[DeployedService]
 ) -> list[DeployedService]:
     """Restart services inside their pods, and return those that need no new ones."""
+    from holdfast.applications.operations import container_restarts
+
     application, grace_s = deployed.application, deployed.options.grace_s
     if not group:
         return []
@@ -581,6 +585,8 @@ async def _wait_for_previous_writers(deployed: _Deployed, idle: Sequence[Deploye
 
 async def _run_again(deployed: _Deployed, service: DeployedService) -> None:
     """Replace a Job with one like it, once the pods of the earlier one have stopped."""
+    from holdfast.applications.operations.removal import wait_until_gone
+
     application, metadata = deployed.application, service.workload.message.metadata
     client, namespace = application.client, application.namespace
     job = objects.message_of(stops.started(deployed.trees[service.key], 1))
@@ -614,6 +620,8 @@ async def _end_runs(application: ApplicationClient, task: DeployedService) -> No
 
 async def _wait_for_no_pods(deployed: _Deployed, awaited: Sequence[DeployedService]) -> list[str]:
     """Return the services that still have pods in the end, or at once without an observer."""
+    from holdfast.applications.operations.removal import STOP_MARGIN_S
+
     application, observer = deployed.application, deployed.observer
     grace_s = max(each.workload.template.spec.terminationGracePeriodSeconds for each in awaited)
     grace_s = max(grace_s, deployed.options.grace_s or 0)

@@ -22,18 +22,10 @@ from holdfast.api.applications.v1.applications_pb2 import (
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
 from holdfast.api.objects import cron_jobs
-from holdfast.applications.model import (
-    descriptions,
-    edited_hosts,
-    names,
-    objects,
-    overrides,
-    records,
-)
+from holdfast.applications.model import descriptions, names, objects, records
 from holdfast.applications.model.descriptions import Description
 from holdfast.applications.model.requests import ReleaseRequest
 from holdfast.applications.model.service_workloads import has_ended
-from holdfast.applications.operations.client import ApplicationClient
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import Job
@@ -41,6 +33,7 @@ if TYPE_CHECKING:
     from holdfast.api.meta.v1.meta_pb2 import Time
     from holdfast.api.networking.v1.networking_pb2 import Ingress
     from holdfast.applications.model.names import ObjectName
+    from holdfast.applications.operations.client import ApplicationClient
 
 DEPLOY_SUMMARY, UP_SUMMARY = "deploy", "compose up"
 """The summaries of the releases that the two commands request."""
@@ -93,6 +86,8 @@ async def adding_host(
     application: ApplicationClient, host: str, service: str = "", *, redirects: bool
 ) -> ReleaseRequest:
     """Return the request that serves a host, or redirects it to the main one."""
+    from holdfast.applications.model import overrides
+
     running = await application.running()
     changed = overrides.adding_host(running.status.spec, host, service, redirects=redirects)
     return ReleaseRequest(_overriding(running, f"add host {host}", changed))
@@ -100,6 +95,8 @@ async def adding_host(
 
 async def removing_host(application: ApplicationClient, host: str) -> ReleaseRequest:
     """Return the request that ends the service of a host."""
+    from holdfast.applications.model import edited_hosts, overrides
+
     running, stored = await application.running(), application.stored
     is_copy = stored is not None and bool(stored.status.copiedFrom)
     status = running.status
@@ -206,6 +203,8 @@ def find_workload(
     spec: ApplicationSpec, live: Mapping[ObjectName, UnknownObject], service: str = ""
 ) -> tuple[UnknownObject, str]:
     """Return the workload of a service or of the main one, and the name of its container."""
+    from holdfast.applications.model import overrides
+
     found = overrides.find_service(spec, service)
     if (workload := live.get(descriptions.workload_of(spec, found))) is None:
         raise ApiError(Reason.NOT_FOUND, f"{found.name} is not deployed: deploy it again")
@@ -214,6 +213,8 @@ def find_workload(
 
 async def run_task(application: ApplicationClient, service: str) -> Job:
     """Start a scheduled task now, and return its Job. Its runs overlap only if it allows that."""
+    from holdfast.applications.model import overrides
+
     client, namespace = application.client, application.namespace
     spec = (await application.running()).status.spec
     task, _ = find_workload(spec, await application.objects(names.WORKLOADS), service)

@@ -10,15 +10,15 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import conditions, dependencies, owners, readiness
+from holdfast.api.objects import conditions, owners, readiness
 from holdfast.applications.model import inventory, names, shared_pods, stops
-from holdfast.applications.operations.client import follow_list
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService
     from holdfast.api.core.v1.core_pb2 import Container, ContainerStatus, Pod
     from holdfast.api.messages import UnknownObject
+    from holdfast.api.objects import dependencies
     from holdfast.applications.model.inventory import ApplicationObject
     from holdfast.applications.model.names import ObjectName
     from holdfast.applications.operations.client import ApplicationClient
@@ -74,12 +74,16 @@ class DeployedService(NamedTuple):
     @property
     def needs(self) -> dict[str, dependencies.AwaitedState]:
         """What its pods wait for, by the reference of each other workload."""
+        from holdfast.api.objects import dependencies
+
         text = self.workload.message.metadata.annotations.get(dependencies.DEPENDS_ON)
         return {str(each.node): each.condition for each in dependencies.parse(text)} if text else {}
 
     @property
     def awaits(self) -> set[str]:
         """The references of the workloads for whose health, or end, its pods wait."""
+        from holdfast.api.objects import dependencies
+
         started = dependencies.AwaitedState.STARTED
         return {reference for reference, state in self.needs.items() if state is not started}
 
@@ -168,6 +172,8 @@ async def list_pods(application: ApplicationClient) -> list[Pod]:
 
 def follow_pods(application: ApplicationClient) -> AsyncGenerator[list[Pod]]:
     """Yield the result of `list_pods` at once, and after each change."""
+    from holdfast.applications.operations.client import follow_list
+
     selector = _pod_selector(application)
     return follow_list(application.client, "pods", application.namespace, labels=selector)
 

@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from holdfast.api import kinds
-from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import applysets, ownership_labels
-from holdfast.cli.input import discovery, last_applied
+from holdfast.cli.input import discovery
 
 if TYPE_CHECKING:
+    from holdfast.api.bulk import lookups
     from holdfast.api.client import Client
     from holdfast.api.kinds import Kind
     from holdfast.cli.input.manifests import ObjectManifest
@@ -172,11 +172,15 @@ def recorded_scope(applyset: ApplySet, parent: Any) -> ApplySetScope:
 
 async def read_parent(client: Client, applyset: ApplySet) -> Any:
     """Return the parent object, or None."""
+    from holdfast.api.bulk import lookups
+
     return (await lookups.get_existing(client, [applyset.key])).get(applyset.key)
 
 
 async def write_parent(client: Client, applyset: ApplySet, scope: ApplySetScope) -> Any:
     """Create or update the parent so that it records `scope`, and return it."""
+    from holdfast.cli.input import last_applied
+
     annotations = {
         TOOLING: f"{TOOL}/holdfast",
         GROUP_KINDS: ",".join(sorted(scope.group_kinds)),

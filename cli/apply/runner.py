@@ -20,12 +20,10 @@ from holdfast.api.bulk import batching, lookups, object_watch, pending_reference
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.client.events import Write, WriteVerb
 from holdfast.api.errors import ApiError, Reason
-from holdfast.cli.apply import applyset, safeguards, waiting, writes
+from holdfast.cli.apply import applyset, waiting, writes
 from holdfast.cli.apply.options import ApplyOptions
-from holdfast.cli.apply.undo import ApplyUndo
 from holdfast.cli.apply.waiting import AwaitedObject
 from holdfast.cli.apply.writes import AppliedChange
-from holdfast.cli.commands import apply_prune
 from holdfast.cli.failures import ErrorCollector, print_error
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import printer, write_results
@@ -95,6 +93,8 @@ class _ApplyRun:
             await self._prune(options.applyset)
         else:
             # Rejected objects are still in the manifests, so they are not pruned.
+            from holdfast.cli.commands import apply_prune
+
             scope = apply_prune.PruneScope(
                 tuple(self._objects), options.selector, options.dry_run, options.prune_data
             )
@@ -220,6 +220,8 @@ class _ApplyRun:
         write_results.show([(c.kind, latest.get(c.key, c.after)) for c in self._changes], output)
 
     async def _take_back(self) -> None:
+        from holdfast.cli.apply.undo import ApplyUndo
+
         click.echo("taking the change back; Ctrl-C leaves it unfinished", err=True)
         undo = ApplyUndo(self._client, server_side=self._options.server_side)
         async with StatusLine("taking the change back"):
@@ -245,6 +247,8 @@ class _ApplyRun:
         print_error(summary if is_ready else f"{summary}, but the previous state is not ready")
 
     async def _prune(self, members: applyset.ApplySet) -> None:
+        from holdfast.cli.apply import safeguards
+
         client, options = self._client, self._options
         pruned = []
         async with StatusLine("pruning") as progress:

@@ -18,7 +18,6 @@ from holdfast.api.bulk import claim_users
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind, held_data
-from holdfast.api.objects import references
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.pods import sources
 from holdfast.cli.apply.applyset import key_of
@@ -183,6 +182,7 @@ async def _mounted(
 def _needs(revision: ReplicaSet | ControllerRevision) -> list[BulkKey]:
     """Return the objects that the pods of a revision name, including the optional ones."""
     from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.objects import references
     from holdfast.api.rollout import history
 
     try:

@@ -19,7 +19,7 @@ from holdfast.api import kinds
 from holdfast.api.client import waits
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.cli.failures import ErrorCollector, print_error
-from holdfast.cli.output import diagnosis, printer
+from holdfast.cli.output import printer
 from holdfast.cli.progress import StatusLine
 
 if TYPE_CHECKING:
@@ -136,6 +136,8 @@ def show_pending(
     progress: StatusLine, previous: Results, pending: Results, total: int, waited_s: float
 ) -> None:
     """Redraw the terminal's list of pending objects, or else print a line for each change."""
+    from holdfast.cli.output import diagnosis
+
     shown = _without_repeats(pending)
     if sys.stderr.isatty():
         lines = [f"{total - len(pending)} of {total} ready ({waited_s:.0f} s)"]
@@ -155,6 +157,8 @@ async def report(
     client: Client, results: Results, verb: str, name_of: Callable[[AwaitedObject], str] = str
 ) -> None:
     """Print why objects are not ready, with the logs and hints that `why` has for the first few."""
+    from holdfast.cli.output import diagnosis
+
     for index, (item, result) in enumerate([*results.items()][:SHOWN_MAX]):
         print_error(diagnosis.sanitize_line(f"{name_of(item)} {verb}: {result.reason}"))
         if index >= EXPLAINED_MAX or not result.pod:

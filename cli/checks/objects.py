@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.client import Client
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import overview_pb2 as wire
-from holdfast.cli.checks.collectors.scope import CheckScope
 from holdfast.cli.checks.results import CheckResult, ok, skipped, warning
 from holdfast.cli.output import problems
 from holdfast.cli.output.diagnosis import sanitize_line
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail
+    from holdfast.cli.checks.collectors.scope import CheckScope
 
 NOTICE = "Notice"
 TERMINATING = "Terminating"

@@ -12,15 +12,17 @@ and the function that evaluates that data. A feature adds its own in its module 
 from __future__ import annotations
 
 from functools import cache, partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from holdfast.api.feature_table import register_features
 from holdfast.cli.checks import facts, objects
 from holdfast.cli.checks.collectors.runner import Collector
 from holdfast.cli.checks.evaluators import cluster, machine, security, versions
-from holdfast.cli.checks.kinds import KindCheck
 from holdfast.cli.checks.results import FactKey, HealthCheck
 from holdfast.runtime import traits
+
+if TYPE_CHECKING:
+    from holdfast.cli.checks.kinds import KindCheck
 
 _CORE: tuple[HealthCheck[Any], ...] = (
     HealthCheck("python", "Python version and packages", facts.PythonFact, machine.check_python),

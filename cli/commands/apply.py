@@ -18,7 +18,6 @@ import click
 from holdfast.cli import session, waits
 from holdfast.cli.apply import applyset
 from holdfast.cli.apply.options import ApplyOptions
-from holdfast.cli.apply.runner import run_apply
 from holdfast.cli.failures import ErrorCollector, print_error
 from holdfast.cli.input import manifests
 from holdfast.cli.input.manifests import ObjectManifest
@@ -104,6 +103,8 @@ def check_server_side(opts: dict[str, Any]) -> None:
 @server_side_flags
 def command(target: ClusterTarget, **opts: Any) -> None:
     """Apply a configuration from files to resources, creating those that do not exist."""
+    from holdfast.cli.apply.runner import run_apply
+
     _check(opts)
     members = applyset.parse(opts["applyset"], target.namespace)
     timeout_s = waits.parse_timeout(opts["timeout"] or "5m") or None

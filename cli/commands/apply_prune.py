@@ -10,11 +10,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
-from holdfast.api.bulk import deletions
 from holdfast.api.bulk.batching import CRD_RESOURCE
-from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
 from holdfast.api.objects.labels import LAST_APPLIED
-from holdfast.cli.apply import applyset, safeguards
+from holdfast.cli.apply import applyset
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery
 from holdfast.cli.input.manifests import ObjectManifest
@@ -44,6 +42,10 @@ async def prune(
     client: Client, scope: PruneScope, progress: StatusLine, failures: ErrorCollector
 ) -> None:
     """Delete the objects that are in scope and not among the manifests."""
+    from holdfast.api.bulk import deletions
+    from holdfast.api.bulk.deletions import BulkDeleteOptions, DeleteTarget
+    from holdfast.cli.apply import safeguards
+
     keep_keys = {manifest.key for manifest in scope.kept}
     departed = []
     progress.text("looking for objects that are not in the files any more")

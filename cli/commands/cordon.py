@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import drain
 from holdfast.cli import completers, session
 from holdfast.cli.input import node_args
 from holdfast.cli.session import ClusterTarget
@@ -17,6 +16,8 @@ if TYPE_CHECKING:
 
 async def set_unschedulable(client: Client, node: Any, unschedulable: bool) -> None:
     """Cordon a node if `unschedulable` is true, or otherwise uncordon it, and print the result."""
+    from holdfast.api import drain
+
     name, state = node.metadata.name, "cordoned" if unschedulable else "uncordoned"
     changed = await drain.set_unschedulable(client, node, unschedulable)
     click.echo(f"node/{name} {state}" if changed else f"node/{name} already {state}")

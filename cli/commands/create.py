@@ -10,7 +10,7 @@ from click.core import ParameterSource
 from holdfast.cli import creation, session
 from holdfast.cli.commands import create_access, create_from_flags
 from holdfast.cli.failures import ErrorCollector
-from holdfast.cli.input import last_applied, manifests
+from holdfast.cli.input import manifests
 from holdfast.cli.input.pflag import KindGroup
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
@@ -23,6 +23,8 @@ from holdfast.cli.session import ClusterTarget
 @click.pass_context
 def command(context: click.Context, /, target: ClusterTarget, **opts: Any) -> None:
     """Create resources from -f FILE, or one from flags, as in `create deployment web --image=…`."""
+    from holdfast.cli.input import last_applied
+
     if context.invoked_subcommand is not None:
         parameter_source = context.get_parameter_source
         if any(parameter_source(name) is not ParameterSource.DEFAULT for name in opts):

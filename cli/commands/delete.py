@@ -15,7 +15,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import manifests, resource_args
-from holdfast.cli.output import deleted_volumes, printer, write_results
+from holdfast.cli.output import printer, write_results
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import duration_option
@@ -81,6 +81,8 @@ def command(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Delete resources, given as TYPE NAME…, TYPE/NAME…, TYPE -l SELECTOR, TYPE --all or -f
     FILE.
     """
+    from holdfast.cli.output import deleted_volumes
+
     delete_flags = DeleteFlags(
         BulkDeleteOptions(_grace_period_s(opts), opts["cascade"].capitalize()),
         opts["dry_run"],

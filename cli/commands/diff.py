@@ -10,12 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import codec
-from holdfast.api.bulk import batching, calls, lookups
+from holdfast.api.bulk import batching, calls
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.cli import failures, session
-from holdfast.cli.apply import applyset, safeguards
+from holdfast.cli.apply import applyset
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery, last_applied, manifests
 from holdfast.cli.input.manifests import ObjectManifest
@@ -45,6 +44,9 @@ Tree = dict[str, Any]
 @applyset.preview_flags
 def command(target: ClusterTarget, show_secrets: bool, **opts: Any) -> None:
     """Show what `apply -f FILE` would change. The exit code is 1 if there are differences."""
+    from holdfast.api.bulk import lookups
+    from holdfast.cli.apply import safeguards
+
     errors = ErrorCollector()
     differs = False
     members = applyset.for_preview(opts, target.namespace)
@@ -110,6 +112,8 @@ def unified_diff(
 ) -> list[str]:
     """Return the lines of a unified diff, or [] if the objects are equal."""
     import difflib
+
+    from holdfast.api import codec
 
     if before == after:
         return []

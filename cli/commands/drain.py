@@ -10,9 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import drain
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import kept_pods
 from holdfast.cli import completers, confirmation, session
 from holdfast.cli.commands import cordon
 from holdfast.cli.extensions import ExtensibleCommand
@@ -84,6 +82,8 @@ class NodeDrainer:
     """One run of the command. A variant overrides the steps that it changes."""
 
     def __init__(self, opts: dict[str, Any]) -> None:
+        from holdfast.api import drain
+
         self._opts = opts
         self.options = drain.DrainOptions(
             pod_selector=opts["pod_selector"],
@@ -96,6 +96,7 @@ class NodeDrainer:
 
     def run(self, target: ClusterTarget, names: tuple[str, ...]) -> None:
         """Drain the named or selected nodes, or print what that would do."""
+        from holdfast.api import drain
 
         async def work(client: Client) -> None:
             nodes = await node_args.resolve_nodes(client, names, self._opts["selector"])
@@ -114,6 +115,8 @@ class NodeDrainer:
 
     async def drain_all(self, client: Client, nodes: list[Node]) -> None:
         """Drain the nodes one after the other. Raises ApiError."""
+        from holdfast.api import drain
+
         for node in nodes:
             name, timeout_s = node.metadata.name, self._opts["timeout"]
             await cordon.set_unschedulable(client, node, True)
@@ -129,12 +132,16 @@ class NodeDrainer:
 
     async def evict(self, client: Client, node: str, pods: list[Pod]) -> None:
         """Evict the pods of a cordoned node, and wait until they are deleted. Raises ApiError."""
+        from holdfast.api import drain
+
         await self.warn(client, {node: pods})
         async with StatusLine(f"node/{node}: waiting for {len(pods)} pods to be deleted") as line:
             await drain.evict_pods(client, pods, self.options, _DrainPrinter(node, line))
 
     async def warn(self, client: Client, by_node: dict[str, list[Pod]]) -> None:
         """Warn about the pods that no other node can take."""
+        from holdfast.api import drain
+
         warnings = session.WarningPrinter()
         evicted = [pod for pods in by_node.values() for pod in pods]
         for text in await drain.capacity_warnings(client, list(by_node), evicted):
@@ -148,6 +155,8 @@ class NodeDrainer:
         self, client: Client, nodes: list[str], *, is_dry: bool
     ) -> None:
         """Ask in a terminal. A script is only warned, because a drain exists to remove pods."""
+        from holdfast.api.objects import kept_pods
+
         names = []
         for node in nodes:
             fields, labels = f"spec.nodeName={node}", self.options.pod_selector
@@ -167,6 +176,8 @@ class NodeDrainer:
         confirmation.confirm("Drain?", yes=is_dry or not confirmation.can_ask(), action="drain")
 
     async def _dry_run(self, client: Client, nodes: list[str]) -> None:
+        from holdfast.api import drain
+
         by_node = {node: await drain.pods_to_evict(client, node, self.options) for node in nodes}
         await self.preview(client, by_node)
         for node, pods in by_node.items():

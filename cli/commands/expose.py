@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import selectors
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import ownership_labels, skeletons
 from holdfast.cli import creation, session, shared_flags
@@ -138,6 +137,8 @@ def _parse_pairs_flag(opts: dict[str, Any], flag: str) -> dict[str, str]:
 
 
 def _selector(resource: str, exposed: Any) -> dict[str, str]:
+    from holdfast.api import selectors
+
     if resource == "pods":
         selector = dict(exposed.metadata.labels)
     elif resource == "services":

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -23,8 +22,7 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client, Listed
 
 
-@dataclass(frozen=True, slots=True)
-class GetFlags:
+class GetFlags(NamedTuple):
     """The flags of `holdfast get`."""
 
     namespace: str  # Empty means all namespaces.

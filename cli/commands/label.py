@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.bulk import batching, calls, lookups
+from holdfast.api.bulk import batching, calls
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.api.kinds import Kind
@@ -127,6 +127,8 @@ async def _objects(
     client: Client, object_selection: ObjectSelection, failures: ErrorCollector
 ) -> list[tuple[Kind, Any]]:
     """Fetch the selected objects. A missing object is recorded in `failures`."""
+    from holdfast.api.bulk import lookups
+
     items = {
         BulkKey(i.kind.resource, i.namespace, i.name): i
         for i in await object_selection.items(client)

@@ -17,11 +17,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from holdfast.api import kinds
-from holdfast.api.bulk import lookups
 from holdfast.api.describe import plans
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import session
-from holdfast.cli.apply import applyset, safeguards
+from holdfast.cli.apply import applyset
 from holdfast.cli.commands import diff
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery, last_applied, manifests
@@ -64,6 +63,9 @@ def command(target: ClusterTarget, show_secrets: bool, delete: bool, **opts: Any
     that changes to NetworkPolicies would cut off from each other. Nothing is written. The exit code
     is 3 if some pods would stay pending or be rejected, for example by a quota.
     """
+    from holdfast.api.bulk import lookups
+    from holdfast.cli.apply import safeguards
+
     errors = ErrorCollector()
     members = applyset.for_preview(opts, target.namespace)
     if delete and members:

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.labels import LEAVING
 from holdfast.cli import session
@@ -116,6 +115,8 @@ async def _rebalance(client: Client, per_minute: int, failures: ErrorCollector) 
 
 async def _move_batch(client: Client, pending: dict[Pod, wire.Move]) -> None:
     """Label pods for replacement and wait until they are deleted, removing each from `pending`."""
+    from holdfast.api.client.events import EventType
+
     watch = client.watch("pods", labels=f"{LEAVING}=true")
     labelled = False
     async for batch in watch:

@@ -23,7 +23,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.cli import session
 from holdfast.cli.failures import ErrorCollector, print_error
-from holdfast.cli.input import last_applied, manifests
+from holdfast.cli.input import manifests
 from holdfast.cli.input.manifests import ObjectManifest
 from holdfast.cli.output import printer, write_results
 from holdfast.cli.progress import StatusLine
@@ -80,6 +80,8 @@ async def _update(
     progress: StatusLine,
 ) -> list[tuple[Kind, Any]]:
     """Update the objects and return the results."""
+    from holdfast.cli.input import last_applied
+
     dry_run, updated = opts["dry_run"], []
 
     async def update_object(manifest: ObjectManifest) -> Any:
@@ -274,6 +276,8 @@ def _is_resolved_by_delete(error: ApiError, *, namespace_recreated: bool) -> boo
 
 
 def _create_write(manifest: ObjectManifest) -> Write:
+    from holdfast.cli.input import last_applied
+
     return Write(WriteVerb.CREATE, manifest.resource, last_applied.to_create(manifest))
 
 

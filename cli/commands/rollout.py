@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import codec
 from holdfast.api.describe.table import format_table
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
@@ -25,7 +24,6 @@ from holdfast.api.rollout.history import (
     roll_back,
 )
 from holdfast.api.rollout.status import RolloutStatus
-from holdfast.api.rollout.watcher import watch_rollout
 from holdfast.cli import mutation, session, shared_flags
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import selection
@@ -44,6 +42,8 @@ async def print_rollout(client: Client, item: SelectedObject, *, stay: bool) -> 
 
     Raises ApiError if the workload does not exist or exceeds its progress deadline.
     """
+    from holdfast.api.rollout.watcher import watch_rollout
+
     printer = _RolloutPrinter(client, item)
     await watch_rollout(client, item.kind, item.namespace, item.name, printer, wait=stay)
 
@@ -170,6 +170,8 @@ def history(target: ClusterTarget, words: tuple[str, ...], revision: int, **opts
 
 
 def _template_of(snapshot: Any) -> object:
+    from holdfast.api import codec
+
     is_patch = hasattr(snapshot, "data")
     return pod_template(snapshot) if is_patch else codec.to_json(snapshot.spec.template)
 
@@ -197,6 +199,8 @@ def _format_history(
     item: SelectedObject, workload: Any, revisions: list[tuple[int, Any]], revision: int
 ) -> str:
     """Return the pod template of `revision` as YAML, or a table of all revisions if it is 0."""
+    from holdfast.api import codec
+
     if revision:
         snapshot = rollout_status.find_revision(workload, revisions, revision, item.kind.singular)
         return codec.dump_yaml(_template_of(snapshot)).rstrip("\n")

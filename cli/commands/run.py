@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.objects.skeletons import Tree
-from holdfast.cli import creation, interactive, session
+from holdfast.cli import creation, session
 from holdfast.cli.input import generators, pflag
 from holdfast.cli.output import write_results
 from holdfast.cli.session import ClusterTarget
@@ -73,6 +73,8 @@ def command(target: ClusterTarget, name: str, arguments: tuple[str, ...], **opts
     Use `run NAME --image=IMAGE [-- ARG...]`, or `run -it --rm IMAGE -- COMMAND` for a temporary
     interactive pod.
     """
+    from holdfast.cli import interactive
+
     attached = opts["attach"] or opts["stdin"] or opts["tty"]
     if opts["rm"] and not attached:
         raise click.UsageError("--rm needs an attached pod: add -i, -t or --attach")

@@ -10,7 +10,6 @@ from typing import Any
 
 import click
 
-from holdfast.api import selectors
 from holdfast.api.kinds import Kind
 from holdfast.cli import mutation, pod_templates, session, shared_flags
 from holdfast.cli.commands import set_env
@@ -140,6 +139,8 @@ def service_account(target: ClusterTarget, words: tuple[str, ...], **opts: Any) 
 @mutation.flags
 def selector(target: ClusterTarget, words: tuple[str, ...], **opts: Any) -> None:
     """Set the selector of a Service, as in `set selector service/NAME app=web,tier=front`."""
+    from holdfast.api import selectors
+
     if not words or "=" not in words[-1]:
         raise click.UsageError("give the labels last: KEY=VALUE,…")
     *names, text = words

@@ -7,14 +7,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.bulk import lookups, object_watch
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.errors import ApiError, Reason, not_found
 from holdfast.cli import session, shared_flags
 from holdfast.cli.input import selection, wait_conditions
 from holdfast.cli.input.selection import SelectedObject
 from holdfast.cli.input.wait_conditions import WaitCondition
-from holdfast.cli.output import diagnosis, printer
+from holdfast.cli.output import printer
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.session import ClusterTarget
 from holdfast.cli.waits import parse_timeout
@@ -74,6 +73,8 @@ async def _await_all(
 
     Raises ApiError: Timeout naming the remaining objects, or NotFound if one is deleted.
     """
+    from holdfast.api.bulk import object_watch
+
     pending = dict.fromkeys(selected, 0)  # How many conditions each object has met.
 
     items = {item.key: item for item in selected}
@@ -109,6 +110,8 @@ async def _await_all(
 
 async def _timeout_error(client: Client, message: str, pending: list[SelectedObject]) -> ApiError:
     """Return a timeout error with a diagnosis of each of the first few objects in `pending`."""
+    from holdfast.cli.output import diagnosis
+
     diagnoses = await asyncio.gather(
         *(
             diagnosis.explain(client, each.kind, each.namespace, each.name)
@@ -124,6 +127,8 @@ async def _check_once(
     client: Client, selected: list[SelectedObject], conditions: list[WaitCondition]
 ) -> None:
     """Evaluate the conditions once, for --timeout=0s."""
+    from holdfast.api.bulk import lookups
+
     existing = await lookups.get_existing(client, (item.key for item in selected))
     for item in selected:
         message = existing.get(item.key)

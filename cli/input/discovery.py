@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
@@ -32,8 +32,7 @@ class ApiExtensions:
     """Whether the user may not list CRDs, as with the roles `view`, `edit` and `admin`."""
 
 
-@dataclass(frozen=True, slots=True)
-class ExtensionSource:
+class ExtensionSource(NamedTuple):
     """The source of a cluster's extensions. The root command carries it as its context object."""
 
     fetch: Callable[[], ApiExtensions]

@@ -6,7 +6,6 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import base64
-import json
 import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
@@ -53,6 +52,8 @@ def secret(name: str, data: dict[str, bytes], type_: str = "Opaque") -> Tree:
 
 def docker_config(server: str, user: str, password: str, email: str = "") -> dict[str, bytes]:
     """Return the data of an image pull Secret, in the format that `docker login` writes."""
+    import json
+
     auth = base64.b64encode(f"{user}:{password}".encode()).decode()
     entry = {"username": user, "password": password, "email": email, "auth": auth}
     tree = {"auths": {server: {key: value for key, value in entry.items() if value}}}

@@ -11,7 +11,6 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api import codec, patches
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.labels import ANNOTATIONS_BYTES_MAX, LAST_APPLIED
@@ -83,6 +82,8 @@ def three_way_patch(manifest: ObjectManifest, current: Any) -> Tree:
     Raises ApiError if the live last-applied annotation is not a JSON object, or if the object is
     too large for the annotation.
     """
+    from holdfast.api import codec, patches
+
     live = codec.to_json(current, manifest.kind)
     modified, original = user_fields(manifest.tree), _last_applied_config(current)
     # Another tool may have serialized the same configuration differently, which is not a change.

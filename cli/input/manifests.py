@@ -9,25 +9,27 @@ from __future__ import annotations
 
 import io
 import re
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from holdfast.api import codec, kinds
+from holdfast.api import kinds
 from holdfast.api.bulk.batching import CRD_RESOURCE, BulkKey
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.kinds import Kind
 from holdfast.api.messages import copy_of
 from holdfast.cli.failures import ErrorCollector
 from holdfast.cli.input import discovery
-from holdfast.cli.input.resource_args import ResourceArgument
 from holdfast.cli.session import ClusterTarget
+
+if TYPE_CHECKING:
+    from holdfast.api import codec
+    from holdfast.cli.input.resource_args import ResourceArgument
 
 OBJECT_BYTES_MAX = 3 << 19
 """The server's size limit for an object, 1.5 MiB."""
@@ -229,13 +231,15 @@ def targets(manifests: Iterable[ObjectManifest], verb: str) -> list[ResourceArgu
 
     Raises ApiError if a manifest has no name. `verb` names the command in that message.
     """
+    from holdfast.cli.input.resource_args import ResourceArgument
+
     arguments: list[ResourceArgument] = []
     for manifest in manifests:
         manifest.require_name(verb)
         argument = ResourceArgument(manifest.kind, (manifest.name,), manifest.namespace)
         last = arguments[-1] if arguments else None
         if last is not None and (last.kind, last.namespace) == (argument.kind, argument.namespace):
-            arguments[-1] = replace(last, names=(*last.names, manifest.name))
+            arguments[-1] = last._replace(names=(*last.names, manifest.name))
         else:
             arguments.append(argument)
     return arguments
@@ -265,6 +269,8 @@ def _objects(text: ManifestText, *, names_only: bool) -> Iterator[ObjectManifest
 
 def _documents(text: ManifestText) -> Iterator[codec.Document | ApiError]:
     """Yield the documents of a file one at a time, and finally the parse error, if any."""
+    from holdfast.api import codec
+
     try:
         yield from codec.iter_yaml(text.data)
     except ApiError as error:
@@ -273,6 +279,8 @@ def _documents(text: ManifestText) -> Iterator[codec.Document | ApiError]:
 
 def _manifest(tree: dict[str, Any], location: str, *, names_only: bool = False) -> ObjectManifest:
     """Decode one object. Raises ApiError if it is invalid or its kind is unsupported."""
+    from holdfast.api import codec
+
     api_version, kind_name = tree.get("apiVersion"), tree.get("kind")
     if isinstance(api_version, str) and isinstance(kind_name, str) and api_version and kind_name:
         try:
@@ -373,6 +381,8 @@ def read_files(filename: str, *, recursive: bool = False) -> Iterator[ManifestTe
 
 def build_kustomization(directory: str) -> ManifestText:
     """Build a kustomization. Raises ApiError if kustomize is not installed or fails."""
+    import shutil
+
     command = next((words for words in KUSTOMIZERS if shutil.which(words[0])), None)
     if command is None:
         message = "-k needs the program kustomize or kubectl, and neither is installed here"

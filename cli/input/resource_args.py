@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from typing import NamedTuple
 
 import click
 
@@ -14,8 +14,7 @@ from holdfast.api.kinds import Kind
 from holdfast.cli.input import discovery
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceArgument:
+class ResourceArgument(NamedTuple):
     """A kind and the names of the requested objects."""
 
     kind: Kind

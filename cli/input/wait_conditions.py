@@ -14,7 +14,6 @@ from typing import Any
 
 import click
 
-from holdfast.api import jsonpath
 from holdfast.api.errors import ApiError, Reason
 
 Predicate = Callable[[dict[str, Any] | None], bool]
@@ -90,6 +89,8 @@ def _condition_status(tree: dict[str, Any] | None, name: str) -> str:
 
 
 def _jsonpath_predicate(text: str) -> Predicate:
+    from holdfast.api import jsonpath
+
     path, equals, wanted = _split(text)
     wanted = wanted.strip("'\"").strip()
     if equals and not wanted:

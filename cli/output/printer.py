@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import functools
-import json
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 
@@ -20,8 +18,7 @@ FORMATS = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class OutputFormat:
+class OutputFormat(NamedTuple):
     """The parsed value of -o."""
 
     name: str = ""
@@ -82,7 +79,7 @@ def flag(function: Callable[..., None]) -> Callable[..., None]:
     @functools.wraps(function)
     def with_format(*arguments: Any, **given: Any) -> None:
         show_managed = given.pop("show_managed_fields")
-        given["output"] = replace(given["output"], managed=show_managed)
+        given["output"] = given["output"]._replace(managed=show_managed)
         function(*arguments, **given)
 
     return with_format
@@ -160,6 +157,8 @@ def print_update(objects: Sequence[tuple[Kind, Any]], output_format: OutputForma
 
 def print_json_value(tree: Any, output_format: OutputFormat) -> None:
     """Print a JSON value in an output format: JSON, YAML or a JSONPath template."""
+    import json
+
     if output_format.name == "json":
         click.echo(json.dumps(tree, indent=4, ensure_ascii=False))
     elif output_format.name == "yaml":
@@ -201,5 +200,7 @@ def _print_custom_columns(spec: str, trees: list[dict[str, Any]], headers: bool)
 
 
 def _cell(values: list[Any]) -> str:
+    import json
+
     texts = [v if isinstance(v, str) else json.dumps(v, ensure_ascii=False) for v in values]
     return ",".join(texts) or "<none>"

@@ -18,7 +18,6 @@ from typing import IO, Any
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import sessions_pb2
-from holdfast.cli.terminal.screen import TerminalModeTracker
 from holdfast.system.text import escapes
 
 _INCOMPLETE = re.compile(
@@ -36,6 +35,8 @@ class RawTerminal:
     """
 
     def __init__(self, *, keys: bool) -> None:
+        from holdfast.cli.terminal.screen import TerminalModeTracker
+
         self._descriptor = sys.stdin.fileno()
         self._saved_settings = termios.tcgetattr(self._descriptor) if keys else None
         self._is_started = False

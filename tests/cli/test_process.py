@@ -25,7 +25,6 @@ SLOW_TO_LOAD = {
     "dns",
     "jsonpatch",
     "grpc",
-    "google.protobuf.text_format",
     "holdfast.api.features.backups.kinds",
 }
 

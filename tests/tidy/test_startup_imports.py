@@ -7,10 +7,14 @@ this table.
 
 from __future__ import annotations
 
+import ast
+import graphlib
 import subprocess
 import sys
 
 import pytest
+
+from tests.tidy.source import Source, product
 
 LARGE = {
     *("acme", "aiohttp", "cryptography", "dns", "google.protobuf", "josepy", "jwt"),
@@ -74,18 +78,19 @@ def test_the_dashboard_does_not_load_the_generator_before_a_form_needs_it() -> N
 
 
 COMMAND_MODULES_MAX = {
-    "get": 50,
+    "get": 51,
     "describe": 45,
-    "logs": 44,
-    "exec": 38,
-    "cp": 40,
-    "compose ps": 138,
-    "compose logs": 148,
-    "compose exec": 138,
+    "logs": 49,
+    "exec": 47,
+    "cp": 50,
+    "apply": 57,
+    "compose ps": 120,
+    "compose logs": 120,
+    "compose exec": 115,
 }
 """How many of Holdfast's modules each everyday command may load before it reads its arguments.
 
-Each costs about 0.2 ms. Import a module as a whole, so that `cli/deferred_imports.py` defers it.
+Each costs about 0.3 ms. Import a module in the function that needs it, or under `TYPE_CHECKING`.
 """
 
 
@@ -102,3 +107,45 @@ def test_an_everyday_command_starts_with_few_modules(command: str) -> None:
     assert loaded & LARGE <= allowed
     ours = sorted(module for module in loaded if module.startswith("holdfast."))
     assert len(ours) <= COMMAND_MODULES_MAX[command], ours
+
+
+def _top_level_imports(source: Source) -> set[str]:
+    names: set[str] = set()
+    for node in source.tree.body:
+        if isinstance(node, ast.Import):
+            names.update(alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            names.update((f"{node.module}", *(f"{node.module}.{each.name}" for each in node.names)))
+    return names
+
+
+def test_any_module_of_the_command_line_can_be_imported_first() -> None:
+    """Commands import modules in many orders, and a cycle fails in only some of them."""
+    packages = ("holdfast.cli.", "holdfast.applications.commands.")
+    sources = [source for source in product() if source.module.startswith(packages)]
+    graph = {source.module: _top_level_imports(source) - {source.module} for source in sources}
+    graphlib.TopologicalSorter(graph).prepare()  # Its error lists the modules of a cycle.
+
+
+AFTER_REMOVAL = {
+    "holdfast.cli.failures",
+    "holdfast.cli.features.machines.leave",
+    "holdfast.cli.features.machines.reconfiguration",
+    "holdfast.cli.features.machines.releases",
+    "holdfast.cli.features.machines.switch",
+    "holdfast.cli.features.upgrades.tasks",
+}
+"""The modules that go on running after they have replaced or removed Holdfast's own files."""
+
+
+@pytest.mark.parametrize("module", sorted(AFTER_REMOVAL))
+def test_code_that_removes_a_release_imports_nothing_in_a_function(module: str) -> None:
+    (tree,) = (source.tree for source in product() if source.module == module)
+    late = [
+        ast.unparse(node)
+        for function in ast.walk(tree)
+        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
+        for node in ast.walk(function)
+        if isinstance(node, ast.Import | ast.ImportFrom)
+    ]
+    assert not late

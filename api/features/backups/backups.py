@@ -9,7 +9,6 @@ from collections.abc import Container, Iterator
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api.features.backups import host_paths
 from holdfast.api.identity import Identity
 from holdfast.api.objects import conditions
 from holdfast.api.values import times
@@ -326,6 +325,8 @@ def unprotected(backup: Backup) -> list[BackupSkippedClaim]:
 
 def unsaved_paths(backup: Backup) -> list[BackupOmission]:
     """Return the omissions that may hold data which their owners expect in the backup."""
+    from holdfast.api.features.backups import host_paths
+
     return list(filter(host_paths.is_unsaved, backup.status.omitted))
 
 

@@ -10,10 +10,8 @@ import json
 from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
 from holdfast.api.backups.v1.backups_pb2 import Backup
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.backups import backups
 from holdfast.api.rpc.v1 import backups_pb2 as wire
 from holdfast.api.rpc.v1.backups_pb2_grpc import BackupsStub
 from holdfast.api.transport.status import RpcError
@@ -37,6 +35,8 @@ async def list_backups(client: Client, name: str = "") -> list[Backup]:
 
 async def require_writable(client: Client, backup: Backup) -> None:
     """Refuse to delete a backup in a read-only repository, where it would be found again."""
+    from holdfast.api.features.backups import backups
+
     name, is_read_only = backup.spec.repository, False
     with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
         is_read_only = (await client.get(backups.REPOSITORIES, name)).spec.readOnly
@@ -47,6 +47,8 @@ async def require_writable(client: Client, backup: Backup) -> None:
 
 async def delete_with_data(client: Client, name: str, uid: str) -> None:
     """Begin to delete a backup and its data in the repository. Call `require_writable` first."""
+    from holdfast.api.features.backups import backups
+
     confirmation = {"metadata": {"uid": uid, "annotations": {backups.DELETE_DATA: "true"}}}
     await client.patch(backups.BACKUPS, name, "", "merge", json.dumps(confirmation).encode())
     await client.delete(backups.BACKUPS, name, uid=uid)
@@ -67,6 +69,8 @@ def verify(client: Client, name: str) -> AsyncGenerator[wire.BackupVerifyReply, 
 
 async def may_create(client: Client, resource: str, namespace: str) -> bool:
     """Return whether the user may create objects of a resource."""
+    from holdfast.api.authorization.v1.authorization_pb2 import SelfSubjectAccessReview
+
     review = SelfSubjectAccessReview()
     attributes = review.spec.resourceAttributes
     attributes.verb, attributes.namespace = "create", namespace

@@ -6,9 +6,6 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.gateway import gateway, maintenance
-from holdfast.api.features.gateway.ingress import claims
-from holdfast.api.features.gateway.ingress.annotations import parse_options
-from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, is_default
 from holdfast.api.objects import load_balancer_pool
 from holdfast.api.objects.host_ports import HOST_PORTS_ANNOTATION, allowed
 from holdfast.api.values import names
@@ -52,6 +49,8 @@ def ingress_for(service: Service, port: int, host: str, path: str, issuer: str) 
 
 async def needs_built_in_class(client: Client) -> bool:
     """Return whether the gateway's class exists and none is the default, if the user may know."""
+    from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, is_default
+
     classes = []
     with tolerating(Reason.FORBIDDEN):
         classes = (await client.list(INGRESS_CLASSES)).objects
@@ -69,6 +68,8 @@ async def are_host_ports_allowed(client: Client) -> bool:
 
 def needs_directions(ingress: Ingress) -> bool:
     """Return whether `directions` has more to say than where a host's DNS record must point."""
+    from holdfast.api.features.gateway.ingress.annotations import parse_options
+
     entries = ingress.status.loadBalancer.ingress
     is_served = any(entry.ip or entry.hostname for entry in entries)
     is_served = is_served and not any(port.error for entry in entries for port in entry.ports)
@@ -77,6 +78,8 @@ def needs_directions(ingress: Ingress) -> bool:
 
 def directions(ingress: Ingress, host: str = "", *, has_host_ports: bool = False) -> str:
     """Return how to reach a host of an Ingress, or its first, or how to get it an address."""
+    from holdfast.api.features.gateway.ingress.annotations import parse_options
+
     text, rule = _address_directions(ingress, host, has_host_ports), parse_options(ingress).rule
     if not rule.HasField("maintenance"):
         return text
@@ -86,6 +89,8 @@ def directions(ingress: Ingress, host: str = "", *, has_host_ports: bool = False
 
 
 def _address_directions(ingress: Ingress, wanted: str, has_host_ports: bool) -> str:
+    from holdfast.api.features.gateway.ingress import claims
+
     namespace, name = ingress.metadata.namespace, ingress.metadata.name
     entries = ingress.status.loadBalancer.ingress
     # An error on port 443 alone is the certificate, which is still being issued.

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.bulk.object_watch import TRANSIENT_REASONS
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage.replicated import POOL_NAME, POOLS
@@ -51,6 +50,8 @@ async def edit_pool(
 
 async def wait_for(pending: Callable[[], Awaitable[Sequence[str]]], timeout_s: float) -> None:
     """Poll until nothing is pending, even across a change of the leader."""
+    from holdfast.api.bulk.object_watch import TRANSIENT_REASONS
+
     clock = asyncio.get_running_loop().time
     deadline = clock() + timeout_s
     while True:

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.kinds import cells
 from holdfast.api.kinds.kind import AGE, NAME, Column
-from holdfast.api.values import node_addresses
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -35,6 +34,8 @@ def _roles(node: core.Node, _now: float) -> str:
 
 
 def _address(node: core.Node, address_type: str) -> str:
+    from holdfast.api.values import node_addresses
+
     return next(iter(node_addresses.of_type(node, address_type)), cells.NONE)
 
 

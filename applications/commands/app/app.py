@@ -2,92 +2,98 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import Any
-
 import click
 
-from holdfast.applications.commands.app import (
-    containers,
-    hosts,
-    lifecycle,
-    listing,
-    logs,
-    maintenance,
-    promote,
-    releases,
-    remove,
-    status,
-    tasks,
-    undo,
-    variables,
-    wait,
-)
-from holdfast.applications.commands.app.selection import with_application
-from holdfast.applications.commands.projects import completers
-from holdfast.applications.commands.releases import release_flags
-from holdfast.applications.operations.client import ApplicationClient
-from holdfast.cli import session
+from holdfast.cli.extensions import CommandTable
+from holdfast.cli.lazy_group import LazyGroup
+
+SUBCOMMANDS: CommandTable = {
+    "copy": (
+        "copy_command",
+        "Copy the application with its data into NAMESPACE, for example for staging.",
+    ),
+    "cp": (
+        "containers:copy_files",
+        "Copy a file or a directory out of a service or into it, as in"
+        " `app cp web:/app/media media`.",
+    ),
+    "exec": (
+        "containers:execute",
+        "Run a command, or a shell, in a running container of SERVICE, and exit with its"
+        " exit code.",
+    ),
+    "forward": (
+        "containers:forward",
+        "Forward ports of this machine to SERVICE until you press Ctrl-C, as in `app forward db`.",
+    ),
+    "host": ("hosts:host_command", "List, add and remove the host names of an application."),
+    "list": ("listing:list_applications", "List the applications, with their releases and hosts."),
+    "logs": ("logs", "Print the logs of the services in order of time."),
+    "maintenance": (
+        "maintenance",
+        "Answer visitors with a maintenance page, while the services keep running.",
+    ),
+    "promote": (
+        "promote:promote",
+        "Release the very images that run in one environment in another, without a build.",
+    ),
+    "releases": (
+        "releases:list_releases",
+        "List the last releases, with their commits and authors, and those that wait.",
+    ),
+    "remove": (
+        "remove:remove",
+        "Delete the application, with its releases, certificates and images, but not its data.",
+    ),
+    "restart": (
+        "lifecycle:restart",
+        "Restart the services, or all that run, and wait until they are ready.",
+    ),
+    "run": (
+        "tasks:run",
+        "Run a command, or a shell, in a new pod with the same image, variables and volumes.",
+    ),
+    "run-task": (
+        "tasks:run_task",
+        "Run the scheduled task SERVICE now, and print the end of its log.",
+    ),
+    "scale": (
+        "lifecycle:scale",
+        "Set the number of pods of services, as in `app scale web=3 worker=2`.",
+    ),
+    "set": (
+        "variables:set_variables",
+        "Store variables in the cluster, and release the application with them.",
+    ),
+    "start": (
+        "lifecycle:start",
+        "Start the stopped services, or all, with the pods that they had and what they depend on.",
+    ),
+    "status": ("status", "Show what runs, what is wrong, and how full each volume is."),
+    "stop": ("lifecycle:stop", "Stop the services, or all, until `app start`."),
+    "undo": (
+        "undo:undo",
+        "Return to the images and configuration of the previous release, or of NUMBER.",
+    ),
+    "unset": (
+        "variables:unset_variables",
+        "Remove variables, and release the application without them.",
+    ),
+    "variables": (
+        "variables:list_variables",
+        "List the variables of a service, or print the value of KEY.",
+    ),
+    "wait": (
+        "wait:wait",
+        "Wait until a release has ended, and exit with 1 unless it has succeeded.",
+    ),
+}
 
 
-@click.group("app")
+@click.group("app", cls=LazyGroup, package=f"{__package__}", table=SUBCOMMANDS, suggests_names=True)
 def command() -> None:
     """Manage an application that `deploy` or `compose up` has made.
 
     Later deploys keep what you change here. A change of variables or hosts is a release, which is
     rolled back if it fails.
     """
-
-
-@command.command("copy")
-@click.argument("destination", metavar="NAMESPACE")
-@click.option("--host", default="", help="Host name under which to serve the copy.")
-@click.option(
-    "--service",
-    default="",
-    shell_complete=completers.service_names,
-    help="Service that gets --host, if several have hosts.",
-)
-@click.option(
-    "--allow-egress",
-    is_flag=True,
-    help="Let the copy reach outside services, for which it has the original's credentials.",
-)
-@release_flags.timeout
-@with_application
-async def copy(application: ApplicationClient, destination: str, **flags: Any) -> None:
-    """Copy the application with its data into NAMESPACE, for example for staging.
-
-    The copy reaches only its namespace and DNS, its scheduled tasks are suspended, and it never
-    serves the original's hosts. If the command is interrupted, run it again.
-    """
-    from holdfast.applications.commands.app.copy import CopyOptions, make_copy
-
-    target = session.target_of(click.get_current_context())
-    target = replace(target, context=application.context or None)
-    session.announce(target, destination, f"a copy of {application.namespace}/{application.name}")
-    await make_copy(application, destination, CopyOptions(**flags))
-
-
-command.add_command(listing.list_applications)
-command.add_command(status.command)
-command.add_command(logs.command)
-command.add_command(containers.execute)
-command.add_command(containers.copy_files)
-command.add_command(containers.forward)
-command.add_command(lifecycle.restart)
-command.add_command(lifecycle.stop)
-command.add_command(lifecycle.start)
-command.add_command(lifecycle.scale)
-command.add_command(maintenance.command)
-command.add_command(releases.list_releases)
-command.add_command(wait.wait)
-command.add_command(promote.promote)
-command.add_command(undo.undo)
-command.add_command(variables.list_variables)
-command.add_command(variables.set_variables)
-command.add_command(variables.unset_variables)
-command.add_command(hosts.host_command)
-command.add_command(tasks.run)
-command.add_command(tasks.run_task)
-command.add_command(remove.remove)

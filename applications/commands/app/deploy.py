@@ -16,35 +16,17 @@ from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import exposure
 from holdfast.api.values import names
-from holdfast.applications.commands.images import build_flags, builds
+from holdfast.applications.commands.images import build_flags
 from holdfast.applications.commands.images.builder import open_builder
-from holdfast.applications.commands.projects import (
-    known_values,
-    project_lookup,
-    site_folders,
-    sources,
-    targets,
-    value_flags,
-)
+from holdfast.applications.commands.projects import site_folders, sources, targets, value_flags
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.projects.project_targets import ProjectUse
-from holdfast.applications.commands.releases import (
-    bind_flags,
-    following,
-    preparation,
-    release_flags,
-    startup,
-)
-from holdfast.applications.compose import env_files, loader, procfiles, variables
-from holdfast.applications.compose.description import SiteFlags, describe_site
+from holdfast.applications.commands.releases import bind_flags, release_flags
+from holdfast.applications.compose import env_files, procfiles, variables
 from holdfast.applications.compose.errors import located
 from holdfast.applications.compose.known_values import KnownValues
 from holdfast.applications.compose.reading import HostFlags
-from holdfast.applications.compose.site_values import SiteValues
-from holdfast.applications.model import build_arguments, descriptions, objects, overrides
-from holdfast.applications.operations import client as applications
-from holdfast.applications.operations import operations
-from holdfast.applications.operations.variables import read_stored
+from holdfast.applications.model import descriptions
 from holdfast.cli import session
 from holdfast.cli.features.images import builders, publisher
 from holdfast.cli.session import ClusterTarget, WarningPrinter
@@ -55,6 +37,9 @@ if TYPE_CHECKING:
     from holdfast.applications.commands.projects.site_folders import SiteFolder
     from holdfast.applications.commands.releases.preparation import ApplicationSource, DeployedState
     from holdfast.applications.commands.releases.release_flags import ChangeOptions
+    from holdfast.applications.compose import loader
+    from holdfast.applications.compose.description import SiteFlags
+    from holdfast.applications.compose.site_values import SiteValues
     from holdfast.applications.model.descriptions import Description
     from holdfast.applications.operations.client import ApplicationClient
 
@@ -235,6 +220,8 @@ def command(target: ClusterTarget, folder: Path | None, **flags: Any) -> None:
     seconds after the release is live, and otherwise when the release has ended.
     `--dry-run=client -o yaml` prints the manifests.
     """
+    from holdfast.applications.commands.releases import following, preparation
+
     options, warn = DeployOptions(**flags), WarningPrinter().warn
     settings = preparation.settings_of(
         options.release,
@@ -304,6 +291,9 @@ def _is_project(
     target: ClusterTarget, loading: loader.LoadOptions, folder: Path | None, options: DeployOptions
 ) -> bool:
     """Return whether to deploy a Compose file. Only `deploy` without -f asks the cluster."""
+    from holdfast.applications.commands.projects import project_lookup
+    from holdfast.applications.operations import operations
+
     if options.files or loading.target:
         if folder is not None:
             flag = "-f names" if options.files else "--to names an environment of"
@@ -346,6 +336,8 @@ def _naming_the_override(loading: loader.LoadOptions) -> Iterator[None]:
 
     Some ready-made files are complete only with the override file, which a deploy leaves out.
     """
+    from holdfast.applications.compose import loader
+
     try:
         yield
     except ApiError as error:
@@ -364,6 +356,9 @@ def _read_project(
     options: DeployOptions,
     warn: Callable[[str], None],
 ) -> _Locator:
+    from holdfast.applications.commands.projects import known_values, project_lookup
+    from holdfast.applications.commands.releases import startup
+
     async def locate(
         client: Client, settings: ReleaseOptions
     ) -> tuple[ApplicationClient, ApplicationSource]:
@@ -404,6 +399,8 @@ def _read_project(
 def _read_site(
     target: ClusterTarget, folder: Path | None, options: DeployOptions, warn: Callable[[str], None]
 ) -> _Locator:
+    from holdfast.applications.operations import client as applications
+
     if options.project_flag:
         raise click.UsageError(f"{options.project_flag} is for a Compose file: add -f")
     site = _from_flags(target, folder, options)
@@ -435,6 +432,10 @@ async def _site_values(
     application: ApplicationClient, path: Path, text: str, warn: Callable[[str], None]
 ) -> SiteValues:
     """Return the variables that a site gets from its env file, and ask if that must be."""
+    from holdfast.applications.compose.site_values import SiteValues
+    from holdfast.applications.operations import operations
+    from holdfast.applications.operations.variables import read_stored
+
     stored, previous = (
         await read_stored(application),
         await operations.latest_description(application),
@@ -468,6 +469,9 @@ class _SiteSource:
         return str(self.dockerfile.parent) if self.dockerfile else ""
 
     def describe(self, state: DeployedState) -> tuple[Description, list[str]]:
+        from holdfast.applications.compose.description import describe_site
+        from holdfast.applications.model import build_arguments, objects, overrides
+
         site, previous = self.site, state.previous
         if previous is None and self.options.no_build and not site.image:
             raise click.UsageError(
@@ -504,6 +508,8 @@ class _SiteSource:
         return folder.record(earlier)
 
     async def build(self, _state: DeployedState) -> None:
+        from holdfast.applications.commands.images import builds
+
         if self.dockerfile is None:
             return
         options, repository = self.options, names.STORED_IMAGES + self.site.name
@@ -531,6 +537,8 @@ class _SiteSource:
 
 
 def _from_flags(target: ClusterTarget, folder: Path | None, options: DeployOptions) -> SiteFlags:
+    from holdfast.applications.compose.description import SiteFlags
+
     image, served = options.image, [*dict.fromkeys(options.host)]
     if image and (folder or options.builder):
         raise click.UsageError("--image builds nothing, so it takes no folder and no --builder")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -12,11 +12,12 @@ from holdfast.applications.commands.app.selection import (
     with_application,
 )
 from holdfast.applications.commands.projects import completers
-from holdfast.applications.commands.releases import following, release_flags
-from holdfast.applications.commands.releases.following import ChangeOptions
+from holdfast.applications.commands.releases import release_flags
 from holdfast.applications.operations import operations
-from holdfast.applications.operations.client import ApplicationClient
 from holdfast.cli.output import reports
+
+if TYPE_CHECKING:
+    from holdfast.applications.operations.client import ApplicationClient
 
 
 @click.group("host")
@@ -52,6 +53,9 @@ async def add_host(
     application: ApplicationClient, host: str, service: str, *, redirect: bool, **flags: Any
 ) -> None:
     """Serve the application under another HOST, with a certificate if it has HTTPS."""
+    from holdfast.applications.commands.releases import following
+    from holdfast.applications.commands.releases.following import ChangeOptions
+
     request = await operations.adding_host(application, host, service, redirects=redirect)
     await following.change(application, request, ChangeOptions(**flags))
 
@@ -62,6 +66,9 @@ async def add_host(
 @changing_application
 async def remove_host(application: ApplicationClient, host: str, **flags: Any) -> None:
     """Stop serving or redirecting HOST."""
+    from holdfast.applications.commands.releases import following
+    from holdfast.applications.commands.releases.following import ChangeOptions
+
     await following.change(
         application, await operations.removing_host(application, host), ChangeOptions(**flags)
     )

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api import kinds
-from holdfast.api.client.waits import call_until
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import rollouts
 from holdfast.api.objects.rollouts import RevisionPhase
@@ -63,6 +62,8 @@ class LifecycleProgress:
 
     async def until_ready(self, changed: Sequence[DeployedService]) -> None:
         """Raise ApiError with the cause and the end of the log unless the services become ready."""
+        from holdfast.api.client.waits import call_until
+
         application, clock = self._application, asyncio.get_running_loop().time
         awaited, started_at = {each.key: each.name for each in changed}, clock()
         deadline = started_at + (self.timeout_s or math.inf)

@@ -10,7 +10,6 @@ from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.users import namespaces
 from holdfast.applications.commands.projects import targets
 from holdfast.applications.operations import client as applications
-from holdfast.applications.operations import operations
 from holdfast.cli import session
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
@@ -105,6 +104,8 @@ async def find_readable(client: Client) -> list[ApplicationClient]:
 
 
 async def _summarize(application: ApplicationClient) -> _Summary:
+    from holdfast.applications.operations import operations
+
     found = await application.objects(("Deployment", "Ingress"))
     deployments = [message for (kind, _), message in found.items() if kind == "Deployment"]
     history = await application.history() if application.stored else []

@@ -19,7 +19,6 @@ import click
 
 from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.commands.projects import completers
-from holdfast.applications.operations import services
 from holdfast.applications.operations.logs import LogSelection, one_off_purpose
 from holdfast.cli.output import reports
 from holdfast.cli.waits import parse_duration
@@ -199,6 +198,7 @@ async def command(
 
     That includes pods that were replaced, release commands, scheduled tasks and `app run`.
     """
+    from holdfast.applications.operations import services
     from holdfast.cli.features.log_search import search
 
     if ignore_case and not grep:

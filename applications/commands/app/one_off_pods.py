@@ -19,7 +19,6 @@ from holdfast.api.messages import remove_where
 from holdfast.applications.commands.app import process_flags
 from holdfast.applications.model import names, objects, one_off
 from holdfast.applications.model.one_off import escape
-from holdfast.applications.operations.client import follow_list
 from holdfast.cli import interrupts
 from holdfast.system.process import concurrency
 
@@ -123,6 +122,8 @@ async def _until_started(application: ApplicationClient, created: Pod | Job) -> 
 
 
 async def _pod_of(application: ApplicationClient, job: Job) -> Pod:
+    from holdfast.applications.operations.client import follow_list
+
     labels = f"batch.kubernetes.io/controller-uid={job.metadata.uid}"
     listings = follow_list(application.client, "pods", application.namespace, labels=labels)
     with contextlib.suppress(TimeoutError):

@@ -11,7 +11,7 @@ import click
 
 from holdfast.applications.commands.app import selection
 from holdfast.applications.commands.projects import completers, targets
-from holdfast.applications.commands.releases import following, preparation, release_flags
+from holdfast.applications.commands.releases import release_flags
 from holdfast.applications.commands.releases.release_flags import ChangeOptions
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget, WarningPrinter
@@ -86,6 +86,7 @@ def promote(
     edit in both.
     """
     from holdfast.applications.commands.app import promote_sources
+    from holdfast.applications.commands.releases import following, preparation
     from holdfast.applications.model.promotion import PromotionChoices
 
     if both := sorted({*upgraded} & {*kept}):

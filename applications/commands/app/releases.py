@@ -12,11 +12,11 @@ from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.model import records
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.applications.operations import operations
-from holdfast.applications.operations.client import ApplicationClient
 from holdfast.cli.output import reports
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
+    from holdfast.applications.operations.client import ApplicationClient
 
 
 @click.command("releases")

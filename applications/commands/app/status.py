@@ -14,7 +14,7 @@ from holdfast.applications.commands.app import maintenance, releases
 from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.commands.projects import completers
 from holdfast.applications.model import records
-from holdfast.applications.operations import operations, status
+from holdfast.applications.operations import operations
 from holdfast.cli.output import reports
 from holdfast.system.text import escapes
 from holdfast.system.text.phrases import size_text
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 @with_application
 async def command(application: ApplicationClient, wanted: Sequence[str], *, as_json: bool) -> None:
     """Show what runs, what is wrong, and how full each volume is."""
+    from holdfast.applications.operations import status
+
     report, now = await status.report(application, wanted), time.time()
     if as_json:
         reports.print_json(_to_json(application, report))

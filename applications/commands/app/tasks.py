@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import click
 
@@ -14,11 +15,12 @@ from holdfast.applications.commands.app.selection import (
     service_flag,
 )
 from holdfast.applications.commands.projects import completers
-from holdfast.applications.commands.releases import following
 from holdfast.applications.model import names, one_off
 from holdfast.applications.operations import operations
-from holdfast.applications.operations.client import ApplicationClient
 from holdfast.cli import waits
+
+if TYPE_CHECKING:
+    from holdfast.applications.operations.client import ApplicationClient
 
 
 @click.command("run", context_settings={"allow_interspersed_args": False})
@@ -52,6 +54,8 @@ async def run(
 @changing_application
 async def run_task(application: ApplicationClient, service: str, timeout: float) -> None:
     """Run the scheduled task SERVICE now, and print the end of its log."""
+    from holdfast.applications.commands.releases import following
+
     name = (await operations.run_task(application, service)).metadata.name
     click.echo(f"job.batch/{name} created")
     await following.wait_until_ready(application, [("Job", name)], timeout or None)

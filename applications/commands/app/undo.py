@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.applications.commands.app.selection import changing_application
 from holdfast.applications.commands.projects import completers
-from holdfast.applications.commands.releases import following, release_flags
-from holdfast.applications.commands.releases.following import ChangeOptions
+from holdfast.applications.commands.releases import release_flags
 from holdfast.applications.operations import operations
-from holdfast.applications.operations.client import ApplicationClient
 from holdfast.cli import confirmation
+
+if TYPE_CHECKING:
+    from holdfast.applications.operations.client import ApplicationClient
 
 
 @click.command("undo")
@@ -64,6 +65,8 @@ async def undo(
     it is interrupted, run it again.
     """
     from holdfast.applications.commands.app import data
+    from holdfast.applications.commands.releases import following
+    from holdfast.applications.commands.releases.following import ChangeOptions
 
     change, variables = ChangeOptions.take(flags), (secret_variables or "").capitalize()
     flags |= {"allow_detach": change.allow_detach, "timeout": change.timeout}

@@ -19,15 +19,13 @@ from holdfast.applications.commands.app.selection import (
 )
 from holdfast.applications.commands.projects import completers
 from holdfast.applications.commands.projects.files import LocalFiles
-from holdfast.applications.commands.releases import following, release_flags
-from holdfast.applications.commands.releases.following import ChangeOptions
+from holdfast.applications.commands.releases import release_flags
 from holdfast.applications.compose import env_files
 from holdfast.applications.compose.errors import located
 from holdfast.applications.compose.loader import STDIN
 from holdfast.applications.compose.variables import decode
 from holdfast.applications.model import observation, overrides
-from holdfast.applications.operations import client as applications
-from holdfast.applications.operations import running_variables, variables
+from holdfast.applications.operations import variables
 from holdfast.cli import session
 from holdfast.cli.output import reports
 from holdfast.system.text import phrases
@@ -92,6 +90,8 @@ async def list_variables(
 
 
 async def _variables_of(application: ApplicationClient, service: str) -> Mapping[str, bytes]:
+    from holdfast.applications.operations import running_variables
+
     name = overrides.find_service((await application.running()).status.spec, service).name
     if (found := (await running_variables.read(application)).get(name)) is not None:
         return found
@@ -147,6 +147,9 @@ async def set_variables(
     For a KEY without a value, it asks for one or reads standard input, which keeps a secret out of
     your shell's history.
     """
+    from holdfast.applications.commands.releases import following
+    from holdfast.applications.commands.releases.following import ChangeOptions
+
     is_given = bool(assignments or env_file or files or generated)
     if apply and (is_given or flags["stage"] or flags["services"]):
         raise click.UsageError("--apply takes no variables, no --stage and no --service")
@@ -168,6 +171,8 @@ async def set_variables(
 
 async def _check_not_mistyped(application: ApplicationClient) -> None:
     """Refuse to take an unknown name of -a for a new application, if the namespace has others."""
+    from holdfast.applications.operations import client as applications
+
     if not click.get_current_context().params["app_name"]:
         return
     found = await applications.find_all(application.client, application.namespace)
@@ -252,6 +257,9 @@ async def _change(
     stage: bool,
     **flags: Any,
 ) -> None:
+    from holdfast.applications.commands.releases import following
+    from holdfast.applications.commands.releases.following import ChangeOptions
+
     options = ChangeOptions(**flags)
     dry_run = bool(options.dry_run)
     request = await variables.change(application, values, services, stages=stage, dry_run=dry_run)

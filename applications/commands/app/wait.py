@@ -11,7 +11,7 @@ import click
 from holdfast.api.errors import ApiError, Reason
 from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.commands.projects import completers
-from holdfast.applications.commands.releases import following, release_flags
+from holdfast.applications.commands.releases import release_flags
 from holdfast.applications.commands.releases.release_flags import ChangeOptions
 from holdfast.cli.output import reports
 
@@ -33,6 +33,8 @@ async def wait(
     RELEASE is the number or the name that --detach has printed, and defaults to the last one that
     was requested. Ctrl-C leaves the release as it is.
     """
+    from holdfast.applications.commands.releases import following
+
     if (found := choose(await application.releases(), release)) is None:
         problem = f"the {application.title} has no release {release}".rstrip()
         raise ApiError(Reason.NOT_FOUND, f"{problem}: holdfast app releases {application.flags}")

@@ -2,48 +2,88 @@
 
 from __future__ import annotations
 
-import importlib
 from typing import Any
 
 import click
 
 from holdfast.applications.commands.projects import targets
 from holdfast.cli import session
+from holdfast.cli.extensions import CommandTable
+from holdfast.cli.lazy_group import LazyGroup
 from holdfast.cli.progress import PLAIN
 
-SUBCOMMANDS = {
-    "attach": "attach",
-    "build": "build",
-    "config": "config",
-    "convert": "convert",
-    "cp": "cp",
-    "create": "create",
-    "down": "down",
-    "events": "events",
-    "exec": "exec",
-    "images": "images",
-    "kill": "kill",
-    "logs": "logs",
-    "ls": "ls",
-    "port": "port",
-    "ps": "ps",
-    "pull": "pull",
-    "push": "push",
-    "restart": "lifecycle:restart",
-    "rm": "rm",
-    "run": "run",
-    "scale": "scale",
-    "start": "lifecycle:start",
-    "stats": "stats",
-    "stop": "lifecycle:stop",
-    "top": "top",
-    "up": "up",
-    "version": "version",
-    "volumes": "volumes",
-    "wait": "wait",
-    "watch": "watch",
+SUBCOMMANDS: CommandTable = {
+    "attach": (
+        "attach",
+        "Attach to the main process of a running container, and exit with its exit code.",
+    ),
+    "build": (
+        "build",
+        "Build the services for the cluster's nodes, and store the images for the next `up`.",
+    ),
+    "config": (
+        "config",
+        "Print the project as it is read: merged, with variables replaced, and in long form.",
+    ),
+    "convert": ("convert", "Print the project as Kubernetes objects."),
+    "cp": ("cp", "Copy files out of a service's first container, or into all of its containers."),
+    "create": ("create", "Create the services for a later `start`."),
+    "down": ("down", "Stop the services in reverse order of dependency, and delete their objects."),
+    "events": (
+        "events",
+        "Follow the creations, starts, exits and removals of containers until you press Ctrl-C.",
+    ),
+    "exec": (
+        "exec",
+        "Execute a command in a running container of SERVICE, and exit with its exit code.",
+    ),
+    "images": ("images", "List the images of the project's containers."),
+    "kill": ("kill", "Send a signal to containers."),
+    "logs": ("logs", "Print the logs of the project's containers, in order of time."),
+    "ls": (
+        "ls",
+        "List the running projects of all namespaces that you may read, or of the one in -n.",
+    ),
+    "port": ("port", "Print the address at which a container's port is published on its node."),
+    "ps": ("ps", "List the project's containers."),
+    "pull": ("pull", "Have the nodes pull the services' images."),
+    "push": ("push", "Push the last build of each service to the registry that its `image` names."),
+    "restart": ("lifecycle:restart", "Restart the containers of services, and start stopped ones."),
+    "rm": ("rm", "Remove stopped services, so that only `up` starts them again."),
+    "run": (
+        "run",
+        "Run a command in a new pod of SERVICE, after starting the services that it depends on.",
+    ),
+    "scale": (
+        "scale",
+        "Set the number of containers of services, as in `compose scale web=3 worker=2`.",
+    ),
+    "start": (
+        "lifecycle:start",
+        "Start services that have been stopped or created, with those that they depend on.",
+    ),
+    "stats": (
+        "stats",
+        "Show the CPU, memory and network usage of containers, which nodes measure every 10 s.",
+    ),
+    "stop": ("lifecycle:stop", "Stop services, each before those that it depends on."),
+    "top": ("top", "List the processes of running containers, which must have `sh` and `head`."),
+    "up": ("up", "Create or update the services, and follow their logs until Ctrl-C stops them."),
+    "version": ("version", "Print the version of this program."),
+    "volumes": (
+        "volumes",
+        "List the project's claims, or those that services mount, with their storage classes.",
+    ),
+    "wait": (
+        "wait",
+        "Wait until the containers of services have exited, and exit with the code of the last.",
+    ),
+    "watch": (
+        "watch",
+        "Start the services, and sync, restart or rebuild them when your files change.",
+    ),
 }
-"""Each command's module in `subcommands`. It exports `command`, or the name after a colon."""
+"""The commands, whose modules are in `subcommands`."""
 ALTERNATIVES = {
     "alpha": "use `holdfast deps` for the graph of the dependencies",
     "bridge": "`holdfast compose convert` prints the project as Kubernetes objects",
@@ -66,19 +106,8 @@ _FLAG_ERRORS = {
 }
 
 
-class _ComposeGroup(click.Group):
-    """Imports only the command that runs."""
-
-    def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
-        return sorted(SUBCOMMANDS)
-
-    def get_command(self, ctx: click.Context, name: str) -> click.Command | None:  # noqa: ARG002
-        if name not in SUBCOMMANDS:
-            return None
-        path, _, attribute = SUBCOMMANDS[name].partition(":")
-        module = importlib.import_module(f"{__package__}.subcommands.{path}")
-        subcommand: click.Command = getattr(module, attribute or "command")
-        return subcommand
+class _ComposeGroup(LazyGroup):
+    """Names an alternative to each of Compose's commands that Holdfast lacks."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -96,7 +125,7 @@ def _print_version(context: click.Context, _option: click.Parameter, is_given: b
         context.exit()
 
 
-@click.group("compose", cls=_ComposeGroup)
+@click.group("compose", cls=_ComposeGroup, package=f"{__package__}.subcommands", table=SUBCOMMANDS)
 @click.option(
     "-f",
     "--file",

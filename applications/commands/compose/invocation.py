@@ -14,17 +14,16 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import grace_periods
-from holdfast.applications.commands.projects import completers, project_lookup, targets
+from holdfast.applications.commands.projects import completers, targets
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.projects.project_targets import ProjectUse
-from holdfast.applications.compose import loader
-from holdfast.applications.compose.projects import ComposeProject
 from holdfast.applications.model import names
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.applications.compose.projects import ComposeProject
     from holdfast.applications.operations.client import ApplicationClient
     from holdfast.applications.operations.services import DeployedService
 
@@ -50,11 +49,15 @@ def group_flag(name: str) -> bool:
 
 def load() -> ComposeProject:
     """Return the project that the flags select, without asking the cluster."""
+    from holdfast.applications.compose import loader
+
     return loader.load(targets.load_options(), LocalFiles(), WarningPrinter().warn)
 
 
 def name_without_files() -> str:
     """Return the name of -p without -f, or COMPOSE_PROJECT_NAME if there is no file, or else ""."""
+    from holdfast.applications.compose import loader
+
     options = targets.load_options()
     if options.files or options.name:
         return "" if options.files else options.name
@@ -64,6 +67,8 @@ def name_without_files() -> str:
 
 def project_name() -> str:
     """Return the project's name, for which neither its variables nor its other files are needed."""
+    from holdfast.applications.compose import loader
+
     options = targets.load_options()
     if name := name_without_files():
         loader.check_name(name)
@@ -102,6 +107,7 @@ def run(
     use: ProjectUse = ProjectUse.VISIT,
 ) -> None:
     """Connect, find the project `name`, and run `work` with it."""
+    from holdfast.applications.commands.projects import project_lookup
 
     async def connected(client: Client) -> None:
         cluster = await project_lookup.locate(client, target, name, use)

@@ -14,7 +14,7 @@ import click
 
 from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.applications.commands.compose import snapshots, starts, teardown
+from holdfast.applications.commands.compose import snapshots, starts
 from holdfast.applications.commands.images import progress
 from holdfast.applications.commands.projects import project_lookup, targets
 from holdfast.applications.commands.projects.files import LocalFiles
@@ -117,6 +117,8 @@ async def release(
     options: UpOptions,
 ) -> Launch:
     """Build and write the selected services. A dry run exits instead of writing."""
+    from holdfast.applications.commands.compose import teardown
+
     await _check_no_override(cluster, project)
     scaled = project.scaled(options.scale)
     scaled.check_container_names([name for name in selected if name not in options.dormant])
@@ -262,6 +264,8 @@ async def _resume(
 async def _renew_volumes(
     cluster: ApplicationClient, before: ProjectSnapshot, options: UpOptions
 ) -> None:
+    from holdfast.applications.commands.compose import teardown
+
     labels = set(map(names.label_value, options.renewed))
     if not (claims := await removal.anonymous_volumes(cluster, labels) if labels else []):
         return

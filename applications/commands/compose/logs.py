@@ -14,11 +14,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.messages import copy_of
 from holdfast.applications.commands.app.logs import LogFlags, LogPrinter
-from holdfast.applications.commands.compose import starts
 from holdfast.applications.commands.projects.containers import DockerState
 from holdfast.applications.model import names
 from holdfast.applications.operations.logs import LogSelection, one_off_purpose
-from holdfast.cli import streams
 from holdfast.cli.features.log_search import cursor, search
 
 if TYPE_CHECKING:
@@ -103,6 +101,8 @@ class ProjectLogs:
 
     def _index(self) -> None:
         """Bring the titles up to date. A pod that is gone keeps its last one."""
+        from holdfast.applications.commands.compose import starts
+
         if (snapshot := self._current()) is self._indexed:
             return
         self._indexed, self._shown, chosen = snapshot, [], self._scope.chosen
@@ -132,6 +132,8 @@ class ProjectLogs:
         return (container.pod or owner.workload.message).metadata.creationTimestamp.seconds
 
     async def _print_tails(self, request: LogSearchRequest, tail: int) -> None:
+        from holdfast.cli import streams
+
         seats = asyncio.Semaphore(_TAILS_MAX)
 
         async def read(container: ProjectContainer) -> Sequence[LogLine]:

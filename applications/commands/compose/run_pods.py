@@ -16,7 +16,6 @@ from holdfast.api.objects.pods import runtime_options, volume_fills
 from holdfast.api.objects.storage import claims, size_limits
 from holdfast.api.rpc.v1.sessions_pb2 import LogsRequest
 from holdfast.applications.commands.images import progress
-from holdfast.applications.commands.releases import startup
 from holdfast.applications.compose import short_forms
 from holdfast.applications.compose.errors import located
 from holdfast.applications.model import names, one_off
@@ -157,6 +156,8 @@ async def _create_claim(cluster: ApplicationClient, name: str) -> None:
 
 
 async def _is_one_machine(cluster: ApplicationClient) -> bool:
+    from holdfast.applications.commands.releases import startup
+
     with tolerating(Reason.FORBIDDEN):
         nodes = (await cluster.client.list("nodes")).objects
         return 0 < len(nodes) == len(startup.local_nodes(nodes))

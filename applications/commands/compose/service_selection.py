@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, NamedTuple
 import click
 
 from holdfast.api.messages import copy_of
-from holdfast.applications.commands.compose import invocation, snapshots
-from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
+from holdfast.applications.commands.compose import invocation
 from holdfast.applications.model import names
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.applications.commands.compose.snapshots import ProjectSnapshot
+    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
     from holdfast.applications.operations.services import DeployedService
 
@@ -54,6 +54,8 @@ class ServiceSelection(NamedTuple):
 
     def running(self) -> list[ProjectContainer]:
         """Return the chosen services' containers that run."""
+        from holdfast.applications.commands.projects.containers import DockerState
+
         return [each for each in self.containers() if each.state is DockerState.RUNNING]
 
     def find_running(self, service: str, index: int) -> list[ProjectContainer]:
@@ -73,6 +75,8 @@ async def select(
 
     With `may_be_new`, the caller rejects the names that the files do not have.
     """
+    from holdfast.applications.commands.compose import snapshots
+
     snapshot = await snapshots.read(cluster)
     deployed = snapshot.services
     chosen = await invocation.select(cluster, deployed, wanted) if wanted else deployed

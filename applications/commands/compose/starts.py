@@ -16,7 +16,6 @@ from holdfast.api.objects import (
     application_helpers,
     completion,
     conditions,
-    configuration,
     kept_pods,
     owners,
     readiness,
@@ -247,6 +246,8 @@ def _is_observed(service: DeployedService) -> bool:
 
     It is observed before its new ReplicaSet exists, and has the earlier revision until then.
     """
+    from holdfast.api.objects import configuration
+
     message = service.workload.message
     has_set = message.status.updatedReplicas or not message.spec.replicas
     if not has_set or configuration.record_of(message).pending:

@@ -10,15 +10,16 @@ import click
 
 from holdfast.applications.commands.app.lifecycle import parse_counts
 from holdfast.applications.commands.compose import invocation
-from holdfast.applications.commands.compose.launch import UpOptions
 from holdfast.applications.commands.images import builds
-from holdfast.applications.commands.projects import completers, known_values, targets
+from holdfast.applications.commands.projects import completers, targets
 from holdfast.applications.commands.projects.files import LocalFiles
-from holdfast.applications.commands.releases import bind_flags, release_flags, startup
+from holdfast.applications.commands.releases import bind_flags, release_flags
 from holdfast.cli import confirmation
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 
 if TYPE_CHECKING:
+    from holdfast.applications.commands.compose.launch import UpOptions
+    from holdfast.applications.commands.releases import startup
     from holdfast.applications.compose.projects import ComposeProject
     from holdfast.applications.operations.client import ApplicationClient
 
@@ -118,6 +119,10 @@ class UpFlags:
         self, cluster: ApplicationClient, target: ClusterTarget, services: Sequence[str]
     ) -> UpRequest:
         """Read the project, and apply the flags to the named services, or to all."""
+        from holdfast.applications.commands.compose.launch import UpOptions
+        from holdfast.applications.commands.projects import known_values
+        from holdfast.applications.commands.releases import startup
+
         files, warn = LocalFiles(), WarningPrinter().warn
         loading = targets.load_options()
         project = await known_values.load_for_release(

@@ -12,7 +12,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.cli.commands import image
 from holdfast.cli.features.images import publisher, push
 from holdfast.cli.features.images.publisher import BuildRequest, FinishedBuild
 
@@ -66,6 +65,8 @@ class ImageBuilder:
 
     async def store(self, built: FinishedBuild) -> None:
         """Push an image, or have the nodes import it."""
+        from holdfast.cli.commands import image
+
         if self._report is None:
             return
         if self.imports:

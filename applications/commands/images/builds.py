@@ -13,16 +13,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from holdfast.applications.compose import processes
-from holdfast.applications.compose.description import BuiltImage
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.compose.projects import ComposeProject
 from holdfast.applications.compose.variables import InterpolatedText
 from holdfast.applications.model import build_arguments, names
 from holdfast.cli.features.images import builders
-from holdfast.cli.features.images.publisher import BuildRequest
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+    from holdfast.applications.compose.description import BuiltImage
+    from holdfast.cli.features.images.publisher import BuildRequest
 
 BUILDERS = builders.BUILDERS
 _SERVICE = "service:"
@@ -35,6 +35,8 @@ _BUILDER_VARIABLE = re.compile(
 
 def deployed(project: ComposeProject, running: ApplicationSpec) -> dict[str, BuiltImage]:
     """Return the built image that each service with a `build` runs, if it does."""
+    from holdfast.applications.compose.description import BuiltImage
+
     return {
         service.name: BuiltImage(service.image, service.build.name, service.build.architecture)
         for service in running.services
@@ -50,6 +52,8 @@ def promoted(
 
     The services in `own_images` name another `image` here than there.
     """
+    from holdfast.applications.compose.description import BuiltImage
+
     services = project.services
     found = {
         each.name: BuiltImage(each.image, each.build.name, each.build.architecture)
@@ -197,6 +201,8 @@ def request_of(
     The `private` files stay out of the image, and so do those of the project's secrets. The
     `build_args` win over those of the file.
     """
+    from holdfast.cli.features.images.publisher import BuildRequest
+
     build: dict[str, Any] = project.services[name]["build"]
     folder = build["context"] if build["context"].startswith("/") else ""
     is_inline = "dockerfile_inline" in build

@@ -9,7 +9,6 @@ from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.images import images
 from holdfast.api.rpc.v1.image_pulls_pb2 import PulledImage
 from holdfast.api.rpc.v1.image_store_pb2 import NodePullRequest
-from holdfast.applications.compose import processes
 
 if TYPE_CHECKING:
     from holdfast.applications.compose.reading import Tree
@@ -21,6 +20,8 @@ async def pull(application: ApplicationClient, service: Tree, policy: str) -> Pu
 
     Raises ApiError, with the reason NOT_FOUND if a node has tried in vain.
     """
+    from holdfast.applications.compose import processes
+
     request = NodePullRequest(
         namespace=application.namespace,
         image=service["image"],

@@ -13,9 +13,6 @@ import click
 
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.applications.commands.projects.files import LocalFiles
-from holdfast.applications.compose import loader
-from holdfast.applications.model import records
-from holdfast.applications.operations import client, operations, services
 from holdfast.cli import completers, session
 from holdfast.system.process import concurrency
 
@@ -31,6 +28,7 @@ _Words = Callable[["ApplicationClient"], Awaitable[Iterable[str]]]
 def environments(context: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
     """Complete the name of an environment of the Compose file."""
     from holdfast.applications.commands.projects import targets
+    from holdfast.applications.compose import loader
 
     with contextlib.suppress(ApiError), context.scope(cleanup=False):
         outline = loader.outline(targets.load_options(), LocalFiles(), lambda _warning: None)
@@ -40,6 +38,7 @@ def environments(context: click.Context, _parameter: click.Parameter, incomplete
 
 def applications(context: click.Context, _parameter: click.Parameter, incomplete: str) -> list[str]:
     """Complete the name of an application."""
+    from holdfast.applications.operations import client
 
     async def find(connected: Client, target: ApplicationTarget) -> Iterable[str]:
         return {each.name for each in await client.find_all(connected, target.cluster.namespace)}
@@ -86,6 +85,8 @@ def _ask(
 
 
 async def _services(application: ApplicationClient) -> list[str]:
+    from holdfast.applications.operations import services
+
     return [each.name for each in await services.list_all(application)]
 
 
@@ -94,6 +95,8 @@ async def _releases(application: ApplicationClient) -> list[str]:
 
 
 async def _good_releases(application: ApplicationClient) -> list[str]:
+    from holdfast.applications.model import records
+
     history = await application.history()
     current = records.in_effect(history)
     good = (each for each in history if records.has_served(each))
@@ -101,6 +104,7 @@ async def _good_releases(application: ApplicationClient) -> list[str]:
 
 
 async def _variables(application: ApplicationClient) -> set[str]:
+    from holdfast.applications.model import records
     from holdfast.applications.operations.variables import read_stored
 
     found: set[str] = set()
@@ -114,6 +118,8 @@ async def _variables(application: ApplicationClient) -> set[str]:
 
 
 async def _hosts(application: ApplicationClient) -> Iterable[str]:
+    from holdfast.applications.operations import operations
+
     return operations.hosts_in(await application.objects(("Ingress",)))
 
 

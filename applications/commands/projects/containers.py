@@ -13,7 +13,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import completion, kept_pods, readiness
-from holdfast.applications.model import names, shared_pods, stops
+from holdfast.applications.model import names, shared_pods
 from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
@@ -171,6 +171,8 @@ def _state_of(pod: Pod) -> DockerState:
 
 def _without_pods(service: DeployedService) -> tuple[int, DockerState]:
     """Return how many containers a service has even if it has no pods, and their state."""
+    from holdfast.applications.model import stops
+
     message = service.workload.message
     is_idle = not message.spec.replicas if service.is_lasting else message.spec.suspend
     if not is_idle or service.workload.kind == "CronJob":

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import hashlib
 import io
 import os
 import posixpath
@@ -11,14 +10,15 @@ import stat
 import sys
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import BinaryIO
+from typing import TYPE_CHECKING, BinaryIO
 
 from holdfast.applications.commands.projects import repositories
-from holdfast.applications.compose import folders
 from holdfast.applications.compose.errors import invalid
-from holdfast.applications.compose.folders import FolderEntry, FolderScan
-from holdfast.applications.compose.loader import COPY_BYTES_MAX, COPY_ENTRIES_MAX, STDIN, BoundFile
 from holdfast.system.text.escapes import printable
+
+if TYPE_CHECKING:
+    from holdfast.applications.compose.folders import FolderScan
+    from holdfast.applications.compose.loader import BoundFile
 
 FILE_BYTES_MAX = 1 << 20
 
@@ -41,6 +41,8 @@ class LocalFiles:
 
     def read(self, path: str) -> bytes:
         """Return the contents of a file, or of standard input for `STDIN`. Raises ApiError."""
+        from holdfast.applications.compose.loader import STDIN
+
         try:
             if path == STDIN:
                 data = _read_once(sys.stdin.buffer)
@@ -70,6 +72,8 @@ class LocalFiles:
 
         Symbolic links are not followed, because they could copy any file into the cluster.
         """
+        from holdfast.applications.compose.loader import COPY_BYTES_MAX, COPY_ENTRIES_MAX, BoundFile
+
         files: dict[str, BoundFile] = {}
         try:
             for name, status in _walk(path, (), COPY_ENTRIES_MAX, COPY_BYTES_MAX):
@@ -120,6 +124,11 @@ def open_regular(path: Path) -> io.BufferedReader:
 def _scan(
     root: Path, project: Path, private: Collection[str], skipped: Collection[str]
 ) -> FolderScan:
+    import hashlib
+
+    from holdfast.applications.compose import folders
+    from holdfast.applications.compose.folders import FolderEntry, FolderScan
+
     hidden = {_identity(Path(each).stat()) for each in private if Path(each).is_file()}
     holders = {0, os.getuid(), project.stat().st_uid}
     entries, left_out = [], []

@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.objects import rollouts
 from holdfast.applications.commands.projects import project_targets, status
 from holdfast.applications.commands.projects.project_targets import (
     ProjectPlace,
@@ -51,6 +50,8 @@ async def is_deployed(project: ApplicationClient) -> bool:
     """Return whether `deploy` has made a project, even if it is down."""
     if project.stored is not None:
         return project.stored.status.deployed
+    from holdfast.api.objects import rollouts
+
     deployments = await project.labelled("deployments.apps")
     return any(rollouts.PROGRESS_DEADLINE in each.metadata.annotations for each in deployments)
 

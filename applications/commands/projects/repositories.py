@@ -6,13 +6,13 @@ import contextlib
 import subprocess
 from pathlib import Path
 
-from holdfast.system.process import subprocesses
-
 TIMEOUT_S = 30.0
 
 
 def ask(folder: Path | str, *arguments: str) -> str:
     """Return the output of a Git command in a folder, or "" if it fails."""
+    from holdfast.system.process import subprocesses
+
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
         return subprocesses.output_of("git", "-C", str(folder), *arguments, timeout_s=TIMEOUT_S)
     return ""

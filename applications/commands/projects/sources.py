@@ -7,9 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.applications.compose import loader
 from holdfast.applications.model import names
-from holdfast.applications.operations import client as applications
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -33,6 +31,8 @@ def dockerfile_in(folder: Path) -> Path | None:
 
 def compose_file_in(folder: Path) -> Path | None:
     """Return a folder's own Compose file."""
+    from holdfast.applications.compose import loader
+
     return next((folder / name for name in loader.FILE_NAMES if (folder / name).is_file()), None)
 
 
@@ -43,6 +43,8 @@ def site_name(source: Path) -> str:
 
 async def observe_site(client: Client, namespace: str, name: str) -> DeployedForms:
     """Return what a namespace has of a site, as far as the user may see."""
+    from holdfast.applications.operations import client as applications
+
     with tolerating(Reason.FORBIDDEN):
         site = await applications.locate(client, namespace, name, is_site=True)
         return DeployedForms(bool(await site.objects(names.WORKLOADS)), site.stored is not None)

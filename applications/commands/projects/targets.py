@@ -19,15 +19,14 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.applications.commands.projects import completers, sources
+from holdfast.applications.commands.projects import completers
 from holdfast.applications.commands.projects.files import LocalFiles
-from holdfast.applications.compose import environments, loader
 from holdfast.applications.compose.errors import invalid
-from holdfast.applications.operations import client as applications
 from holdfast.cli import session
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.applications.compose import environments
     from holdfast.applications.compose.loader import LoadOptions, ProjectOutline
     from holdfast.applications.operations.client import ApplicationClient
     from holdfast.cli.session import ClusterTarget
@@ -65,6 +64,9 @@ class ApplicationTarget:
         With `may_be_new`, one that has a name need not exist yet. It is then what `deploy` would
         make here: a site if there is only a Dockerfile, and otherwise a project.
         """
+        from holdfast.applications.commands.projects import sources
+        from holdfast.applications.operations import client as applications
+
         namespace, nearby = self.cluster.namespace, self.outline.name if self.outline else ""
         is_site = self.outline is None and sources.dockerfile_in(Path()) is not None
         if is_site and may_be_new:
@@ -85,6 +87,8 @@ class ApplicationTarget:
 
     async def check_name(self, application: ApplicationClient) -> None:
         """Refuse to start a second project in an environment, only because a clone was renamed."""
+        from holdfast.applications.operations import client as applications
+
         outline = self.outline
         if not (self.environment and outline) or outline.is_name_given or application.stored:
             return
@@ -122,6 +126,8 @@ def load_options() -> LoadOptions:
 
     That is the working directory, the shell's variables, --to, and the flags of `holdfast compose`.
     """
+    from holdfast.applications.compose import loader
+
     context = click.get_current_context()
     group = context.parent.params if context.parent else {}
     return loader.LoadOptions(
@@ -156,6 +162,8 @@ def resolve(
 
 def read_outline(options: LoadOptions) -> ProjectOutline | None:
     """Return the project, unless it is absent or broken. What runs can be managed without it."""
+    from holdfast.applications.compose import loader
+
     with contextlib.suppress(ApiError):
         return loader.outline(options, LocalFiles(), _ignore)
     return None
@@ -182,6 +190,8 @@ reading_project_flags = functools.partial(project_flags, need=EnvironmentNeed.NE
 
 
 def _resolve_in_file(cluster: ClusterTarget, options: LoadOptions, name: str) -> ApplicationTarget:
+    from holdfast.applications.compose import environments, loader
+
     environment, outline = options.target, loader.outline(options, LocalFiles(), _ignore)
     if outline is None and environment and not options.files:
         raise invalid(
@@ -219,6 +229,8 @@ def _in_place(
 
 
 def _unnamed(outline: ProjectOutline) -> ApiError:
+    from holdfast.applications.compose import environments
+
     choice = environments.describe_choice(outline.environments)
     return invalid("", f"{Path(outline.paths[0]).name} has environments: give {choice}")
 

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 from holdfast.api import build_info
 from holdfast.api.client import Client
 from holdfast.api.client.endpoint import Endpoint, token_listener
-from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects import conditions
 from holdfast.api.tls import credentials
@@ -30,6 +29,7 @@ from holdfast.runtime import traits
 from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
     from holdfast.api.rpc.v1 import cluster_pb2
     from holdfast.api.rpc.v1.planning_pb2 import ProblemDetail
 

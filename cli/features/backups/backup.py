@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import click
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups import backups, remedies
+from holdfast.api.features.backups import backups
 from holdfast.cli import completers, programs, session
 from holdfast.cli.features.backups import repositories, resume, specs
 from holdfast.cli.output import printer
@@ -251,6 +251,8 @@ def _print_result(backup: Backup) -> None:
 
 
 def _require_no_defects(backup: Backup) -> None:
+    from holdfast.api.features.backups import remedies
+
     if text := backups.defect_text(backup):
         kept = "It can be restored by its name, but does not count as good. For the next backup:"
         raise ApiError(Reason.NOT_READY, f"{text}\n{kept}{remedies.as_lines(backup)}")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -14,11 +13,10 @@ import click
 from holdfast.api import kinds
 from holdfast.api.bulk.pending_references import PendingObject, correct_warnings
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.features.backups import backups
 from holdfast.api.features.backups.restore.objects import RestoreScope
 from holdfast.api.values import names
 from holdfast.cli import confirmation, session, shared_flags
-from holdfast.cli.features.backups import repositories, resume
+from holdfast.cli.features.backups import repositories
 from holdfast.cli.progress import StatusLine
 from holdfast.cli.waits import duration_option
 from holdfast.system.text import phrases
@@ -239,7 +237,7 @@ def _class_pair(text: str) -> tuple[str, str]:
 async def _restore(
     client: Client, flags: _Flags, scope: RestoreScope, secret_data: dict[str, bytes]
 ) -> None:
-    from holdfast.cli.features.backups import restore_checks, restore_steps
+    from holdfast.cli.features.backups import restore_checks, restore_steps, resume
 
     repository, is_added = await _open_repository(client, flags, secret_data)
     is_confirmed = False
@@ -291,6 +289,8 @@ async def _open_repository(
     client: Client, flags: _Flags, secret_data: dict[str, bytes]
 ) -> tuple[str, bool]:
     """Return the name of the repository to search, if any, and whether it was added just now."""
+    import hashlib
+
     if flags.url is None:
         return flags.repository or "", False
     existing = await repositories.find(client, flags.url)
@@ -305,6 +305,7 @@ async def _open_repository(
 async def _find_sources(
     client: Client, flags: _Flags, repository: str, scope: RestoreScope
 ) -> RestoreSources:
+    from holdfast.api.features.backups import backups
     from holdfast.api.features.backups.client import list_backups
     from holdfast.api.features.backups.restore import choice
 

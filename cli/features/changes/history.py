@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
@@ -192,5 +191,7 @@ def _field(field: wire.FieldChange) -> str:
 
 def _value(text: str) -> str:
     """Return a value, quoted if it is empty or has line breaks or spaces at its ends."""
+    import json
+
     is_plain = text and text.isprintable() and text == text.strip()
     return text if is_plain else json.dumps(text, ensure_ascii=False)

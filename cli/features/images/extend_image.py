@@ -11,14 +11,11 @@ from urllib.parse import urlsplit
 
 import click
 
-from holdfast.api import kubeconfig
 from holdfast.api.advice.recovery_steps import shell_line
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.images import images
 from holdfast.api.values import names
 from holdfast.cli import session
 from holdfast.cli.commands import image as image_command
-from holdfast.cli.features.images import _docker_login
 from holdfast.cli.session import ClusterTarget
 from holdfast.system.files import atomic_files
 
@@ -47,6 +44,7 @@ async def push(client: Client, target: ClusterTarget, archive: str, name: str) -
     Create an archive with `docker save`, and use - to read it from standard input. The name
     defaults to the last part of the image's own.
     """
+    from holdfast.api.features.images import images
     from holdfast.cli.features.images.archives import open_archive
     from holdfast.cli.features.images.push import ImagePusher
 
@@ -62,6 +60,7 @@ async def push(client: Client, target: ClusterTarget, archive: str, name: str) -
 
 async def _keep_imported(client: Client, path: Path, imported: asyncio.Event) -> None:
     """Upload the images while the nodes import them, and name them once one node has."""
+    from holdfast.api.features.images import images
     from holdfast.cli.features.images.archives import open_archive
     from holdfast.cli.features.images.push import ImagePusher
 
@@ -84,6 +83,9 @@ async def _keep_imported(client: Client, path: Path, imported: asyncio.Event) ->
 @session.flags
 def login(target: ClusterTarget, tool: str) -> None:
     """Give a container tool the cluster's CA and your credentials, so that it can push and pull."""
+    from holdfast.api import kubeconfig
+    from holdfast.cli.features.images import _docker_login
+
     config, endpoint = target.config, target.endpoint
     if not (program := shutil.which(tool)):
         raise ApiError(Reason.BAD_REQUEST, f"{tool} is not installed")
@@ -125,6 +127,8 @@ async def _check_token(client: Client, namespace: str) -> None:
 
 def _remaining_step(tool: str, program: str, directory: Path) -> str:
     """Return how to get the certificates to the daemon or virtual machine that pushes, if any."""
+    from holdfast.cli.features.images import _docker_login
+
     if tool == "docker":
         copy = "sudo", "cp", "-r", str(directory.parent), _docker_login.daemon_directory(program)
         return (

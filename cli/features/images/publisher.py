@@ -17,7 +17,7 @@ import click
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.values import names
-from holdfast.cli.features.images import builders, cache_keys, compatibility, contexts, dockerfiles
+from holdfast.cli.features.images import builders, compatibility, contexts, dockerfiles
 from holdfast.cli.features.images.archives import ImageArchive, open_archive
 from holdfast.cli.progress import StatusLine
 from holdfast.system.text import phrases
@@ -140,6 +140,8 @@ async def _adapt(builder: str, request: BuildRequest) -> tuple[list[str], str]:
 
     The Dockerfile is "" if it is in a remote context.
     """
+    from holdfast.cli.features.images import cache_keys
+
     if isinstance(text := request.dockerfile, Path):
         text = contexts.read_text(text) if Path(request.context).is_absolute() else ""
     named = {**request.contexts, **request.built_contexts}

@@ -18,7 +18,6 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1 import log_search_pb2 as wire
 from holdfast.cli import session, terminal
 from holdfast.cli.features.log_search.cursor import LogCursor
-from holdfast.cli.input import resource_args
 from holdfast.cli.output.diagnosis import sanitize_line
 from holdfast.cli.streams import incomplete_logs, search_logs
 from holdfast.system.text import escapes
@@ -38,6 +37,8 @@ _UINT32_MAX = (1 << 32) - 1
 
 def build_request(word: str, namespace: str, opts: dict[str, Any]) -> wire.LogSearchRequest:
     """Return the request for the options of `holdfast logs`. `word` is POD, TYPE/NAME or ""."""
+    from holdfast.cli.input import resource_args
+
     resource, name = "pods" if word else "", word
     if "/" in word:
         kind, name = resource_args.parse_one((word,))

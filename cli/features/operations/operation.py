@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.api import selectors
-from holdfast.api.bulk.object_watch import follow_created
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.operations import operations
 from holdfast.api.objects import conditions
@@ -217,6 +216,8 @@ async def _select_by_name(client: Client, spec: OperationSpec, word: str, namesp
 
 async def _follow(client: Client, created: Operation) -> None:
     """Print each pod's result as it arrives. Raises ApiError unless the Operation succeeds."""
+    from holdfast.api.bulk.object_watch import follow_created
+
     if await follow_created(client, operations.RESOURCE, created, _ResultPrinter().show) is None:
         raise ApiError(Reason.NOT_FOUND, f'operation "{created.metadata.name}" was deleted')
 

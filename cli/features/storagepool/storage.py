@@ -14,7 +14,6 @@ from holdfast.api.features.storagepool import describe, disks, pools, rules
 from holdfast.api.objects.storage import replicated
 from holdfast.api.storagepools.v1.storagepools_pb2 import PoolDisk, StoragePool
 from holdfast.cli import confirmation, session
-from holdfast.cli.checks.objects import read_problems
 from holdfast.cli.features.storagepool import recovery, usage
 from holdfast.cli.features.storagepool.changes import PoolChange
 from holdfast.cli.output import reports
@@ -90,6 +89,8 @@ def enable(
 @reports.flag
 async def status(client: Client, _target: ClusterTarget, as_json: bool) -> None:
     """Show the pool's space, disks and problems, and what you can do about those."""
+    from holdfast.cli.checks.objects import read_problems
+
     pool = await pool_client.get_pool(client)
     if as_json:
         problems = [*map(reports.of_message, await read_problems(client, replicated.POOLS))]

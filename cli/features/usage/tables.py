@@ -9,12 +9,14 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.describe.table import Table
 from holdfast.api.objects import requests
 from holdfast.api.rpc.v1 import usage_pb2 as wire
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1 import core_pb2 as core
 
 UNKNOWN = "<unknown>"
 _NODE = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import math
-import shutil
 import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
@@ -229,6 +228,8 @@ async def _list_history(
     client: Client, resource: str, namespace: str, name: str, opts: dict[str, Any]
 ) -> None:
     """Print a row for each node or pod, and then the total if it is requested."""
+    import shutil
+
     from holdfast.api.rpc.v1.usage_history_pb2 import UsageHistoryReply, UsageHistoryRequest
     from holdfast.cli.features.usage import history_tables
 
@@ -265,6 +266,8 @@ async def _show_history(
     client: Client, resource: str, namespace: str, name: str, opts: dict[str, Any]
 ) -> None:
     """Print a row for each measurement of one object."""
+    import shutil
+
     from holdfast.api.kinds import cells
     from holdfast.api.rpc.v1.usage_history_pb2 import UsageHistoryReply, UsageHistoryRequest
     from holdfast.cli.features.usage import history_tables

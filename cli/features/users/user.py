@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import codec, kubeconfig, users
-from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec, TokenRequestStatus
+from holdfast.api import kubeconfig, users
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.kubeconfig import files
-from holdfast.api.users import bindings, operations
 from holdfast.api.values import names, times
 from holdfast.cli import completers, session, waits
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
+    from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestStatus
     from holdfast.api.client import Client
+    from holdfast.api.users import bindings
 
 DURATION_S_MIN, DURATION_S_MAX = 600, 3650 * 86400
 _namespace_flag = click.option(
@@ -72,6 +72,10 @@ def add(target: ClusterTarget, name: str, role: str, **opts: Any) -> None:
     its workloads need more. Run it again for another role or a new kubeconfig. Each kubeconfig
     works in all of the user's namespaces, and selects the first of -n.
     """
+    from holdfast.api import codec
+    from holdfast.api.authentication.v1.authentication_pb2 import TokenRequestSpec
+    from holdfast.api.users import operations
+
     scopes, context = _namespaces(target, opts["namespaces"]), opts["context_name"]
     path = Path(opts["file"] or f"{name}.kubeconfig")
     if problem := names.subdomain(name):
@@ -150,6 +154,8 @@ def isolate(target: ClusterTarget, namespaces: Sequence[str]) -> None:
     It creates the NetworkPolicy that `user add` gives a new namespace. The namespace's own policies
     still decide for the pods that they select, and published ports stay reachable.
     """
+    from holdfast.api.users import operations
+
     if not (scopes := _namespaces(target, namespaces)):
         raise click.UsageError("give -n NAMESPACE")
 
@@ -168,6 +174,8 @@ async def list_users(client: Client, _target: ClusterTarget, *, as_json: bool) -
 
     One whom a team has added in the dashboard is listed as NAMESPACE:NAME.
     """
+    from holdfast.api.users import bindings, operations
+
     by_user: dict[str, list[bindings.Binding]] = {}
     for binding in await operations.list_bindings(client, users.HOME):
         for user in {subject.user for subject in bindings.subjects_of(binding)}:
@@ -200,6 +208,8 @@ def _roles_of(own: Sequence[bindings.Binding]) -> list[dict[str, str | None]]:
 @session.connected
 async def remove(client: Client, target: ClusterTarget, name: str) -> None:
     """End all kubeconfigs, sessions and roles of the user NAME. Their workloads keep running."""
+    from holdfast.api.users import operations
+
     if target.namespace_flag:
         raise click.UsageError("a user is removed from all namespaces, so omit -n")
     subject = _subject(name)
@@ -216,5 +226,7 @@ async def remove(client: Client, target: ClusterTarget, name: str) -> None:
 
 
 def _subject(name: str) -> bindings.SubjectKey:
+    from holdfast.api.users import bindings
+
     namespace, _, name = name.rpartition(":")
     return bindings.SubjectKey(bindings.ACCOUNT, namespace or users.HOME, name)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api import drain
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.storage import claims
 from holdfast.cli import session
@@ -64,12 +63,15 @@ class _MovingDrainer(NodeDrainer):
     """Moves the claims one after the other, and stops at the first that fails."""
 
     async def drain_all(self, client: Client, nodes: list[Node]) -> None:
+        from holdfast.api import drain
+
         if len(nodes) > 1:  # No volume may move to a node that is drained next.
             for node in nodes:
                 await drain.set_unschedulable(client, node, True)
         await super().drain_all(client, nodes)
 
     async def evict(self, client: Client, node: str, pods: list[Pod]) -> None:
+        from holdfast.api import drain
         from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMoveSpec
         from holdfast.cli.features.volumes.volume import move_and_report
 

@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterable, Iterator
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION, IngressOptions
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 
 if TYPE_CHECKING:
+    from holdfast.api.features.gateway.ingress.annotations import IngressOptions
     from holdfast.api.networking.v1.networking_pb2 import Ingress, IngressBackend
 
 DEFAULT_BACKEND = "Default"
@@ -192,6 +192,8 @@ def ownership_problems(
     lookup: ClaimantLookup, namespace: str, hosts: Iterable[str]
 ) -> list[IngressProblem]:
     """Return a problem for each of the hosts that a namespace may not use."""
+    from holdfast.api.features.gateway.ingress.annotations import SHARE_ANNOTATION
+
     return [
         IngressProblem(
             IngressReason.HOST_REFUSED,

@@ -6,12 +6,14 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.storage.csi_migration.topology import CURRENT, DEPRECATED
-from holdfast.api.storage.v1 import storage_pb2 as storage
+
+if TYPE_CHECKING:
+    from holdfast.api.storage.v1 import storage_pb2 as storage
 
 FS_TYPE = "csi.storage.k8s.io/fstype"
 _CALLS = (

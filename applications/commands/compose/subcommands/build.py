@@ -10,16 +10,8 @@ import click
 
 from holdfast.applications.commands.compose import invocation
 from holdfast.applications.commands.compose.subcommands import push as push_command
-from holdfast.applications.commands.images import (
-    build_flags,
-    builds,
-    node_images,
-    prepared_images,
-    progress,
-)
-from holdfast.applications.commands.images.prepared_images import PreparedImage
-from holdfast.applications.commands.images.project_images import ImageOptions, ProjectImages
-from holdfast.applications.commands.projects import known_values, targets
+from holdfast.applications.commands.images import build_flags, progress
+from holdfast.applications.commands.projects import targets
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.projects.project_targets import ProjectUse
 from holdfast.applications.compose import short_forms
@@ -61,6 +53,11 @@ def command(
     **flags: bool,
 ) -> None:
     """Build the services for the cluster's nodes, and store the images for the next `up`."""
+    from holdfast.applications.commands.images import builds, node_images, prepared_images
+    from holdfast.applications.commands.images.prepared_images import PreparedImage
+    from holdfast.applications.commands.images.project_images import ImageOptions, ProjectImages
+    from holdfast.applications.commands.projects import known_values
+
     if is_quiet := flags["quiet"] or "quiet" in (mode, progress.mode()):
         progress.silence()
     with located("--memory"):

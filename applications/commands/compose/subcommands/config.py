@@ -8,12 +8,11 @@ from typing import TYPE_CHECKING, TextIO
 
 import click
 
-from holdfast.api import codec
 from holdfast.api.describe.table import format_table
 from holdfast.applications.commands.compose import invocation
 from holdfast.applications.commands.projects import targets
 from holdfast.applications.commands.projects.files import LocalFiles
-from holdfast.applications.compose import documents, loader, processes, projects, references
+from holdfast.applications.compose import references
 from holdfast.applications.compose.errors import located
 from holdfast.cli.session import WarningPrinter
 
@@ -45,6 +44,8 @@ def command(
     services: Sequence[str], form: str | None, output: TextIO, *, quiet: bool, **listings: bool
 ) -> None:
     """Print the project as it is read: merged, with variables replaced, and in long form."""
+    from holdfast.applications.compose import projects
+
     listing, *others = [name.removeprefix("only_") for name in listings if listings[name]] or [""]
     if others:
         raise click.UsageError(f"--{listing} and --{others[0]} cannot be used together")
@@ -69,6 +70,8 @@ def _model(project: ComposeProject, selected: Sequence[str]) -> dict[str, object
 
 
 def _list(project: ComposeProject, selected: Sequence[str], listing: str) -> list[str]:
+    from holdfast.applications.compose import processes
+
     if listing == "profiles":
         return sorted({p for each in project.services.values() for p in each.get("profiles", ())})
     if listing == "images":
@@ -85,6 +88,8 @@ def _variables_text(form: str | None) -> str:
 
     It does not load the project, which fails while a required variable has no value.
     """
+    from holdfast.applications.compose import documents, loader
+
     options, files, trees = targets.load_options(), LocalFiles(), []
     if (outline := loader.outline(options, files, WarningPrinter().warn)) is None:
         raise loader.missing_file(options)
@@ -100,6 +105,8 @@ def _variables_text(form: str | None) -> str:
 
 
 def _dump(tree: dict[str, object], form: str | None) -> str:
+    from holdfast.api import codec
+
     return json.dumps(tree, indent=2) + "\n" if form == "json" else codec.dump_yaml(tree)
 
 

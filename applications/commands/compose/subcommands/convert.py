@@ -7,11 +7,10 @@ from collections.abc import Sequence
 import click
 
 from holdfast.api import codec
-from holdfast.applications.commands.compose import invocation, manifests
+from holdfast.applications.commands.compose import invocation
 from holdfast.applications.commands.projects import targets
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.releases import bind_flags
-from holdfast.applications.compose.description import DescribeOptions
 from holdfast.applications.model import names
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 
@@ -33,6 +32,9 @@ def command(
     bind_nodes: Sequence[str] = (),
 ) -> None:
     """Print the project as Kubernetes objects. This needs no cluster, and builds nothing."""
+    from holdfast.applications.commands.compose import manifests
+    from holdfast.applications.compose.description import DescribeOptions
+
     project, warn = invocation.load(), WarningPrinter().warn
     options = DescribeOptions(project.select(services), shares_files=bind_mounts == "host")
     namespace = target.namespace_flag or names.object_name(project.name)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.applications.commands.compose import invocation, launch, up_flags
+from holdfast.applications.commands.compose import invocation, up_flags
 from holdfast.applications.commands.compose.up_flags import UpFlags
 from holdfast.applications.commands.projects import targets
 from holdfast.applications.commands.projects.project_targets import ProjectUse
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 @targets.releasing_project_flags
 def command(target: ClusterTarget, services: Sequence[str], **given: Any) -> None:
     """Create the services for a later `start`. Those that run are updated, and keep running."""
+    from holdfast.applications.commands.compose import launch
+
     flags = UpFlags.of(given | {"no_start": True})
 
     async def work(cluster: ApplicationClient) -> None:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.applications.commands.compose import invocation, teardown
+from holdfast.applications.commands.compose import invocation
 from holdfast.applications.commands.projects import targets
 from holdfast.applications.commands.projects.project_targets import ProjectUse
 from holdfast.cli import confirmation
@@ -35,6 +35,7 @@ def command(target: ClusterTarget, services: tuple[str, ...], **flags: Any) -> N
 
     With -v, it asks before it deletes the data of a project that `deploy` has made.
     """
+    from holdfast.applications.commands.compose import teardown
 
     async def work(cluster: ApplicationClient) -> None:
         if project := await invocation.load_deployed(cluster):

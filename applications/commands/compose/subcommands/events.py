@@ -15,7 +15,6 @@ from holdfast.applications.commands.compose import (
     formats,
     invocation,
     service_selection,
-    snapshots,
 )
 from holdfast.applications.commands.compose.container_events import ContainerEvent
 from holdfast.system.text import escapes
@@ -53,6 +52,8 @@ async def command(
     as_json: bool,
 ) -> None:
     """Follow the creations, starts, exits and removals of containers until you press Ctrl-C."""
+    from holdfast.applications.commands.compose import snapshots
+
     known = _by_uid((await service_selection.select(cluster, services)).containers(), services)
     past = [
         (event.recorded_at, container, event)

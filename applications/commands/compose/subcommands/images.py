@@ -11,10 +11,9 @@ import click
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.images import images
 from holdfast.api.values import names
-from holdfast.applications.commands.compose import invocation, snapshots, tables
+from holdfast.applications.commands.compose import invocation, tables
 from holdfast.applications.commands.images import node_images
 from holdfast.applications.commands.projects import targets
-from holdfast.applications.operations import services as deployed_services
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 from holdfast.system.text import phrases
@@ -58,6 +57,8 @@ def command(
 
     The platform, and the size of a registry's image, need the permission to list the nodes.
     """
+    from holdfast.applications.commands.compose import snapshots
+    from holdfast.applications.operations import services as deployed_services
 
     async def work(cluster: ApplicationClient) -> None:
         found = (await snapshots.read(cluster)).containers

@@ -8,12 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.operations.v1.operations_pb2 import OperationSpec
-from holdfast.applications.commands.compose import (
-    invocation,
-    pod_operations,
-    service_lifecycle,
-    service_selection,
-)
+from holdfast.applications.commands.compose import invocation, service_selection
 from holdfast.applications.commands.images import progress
 
 if TYPE_CHECKING:
@@ -59,6 +54,8 @@ async def command(
     cluster: ApplicationClient, services: Sequence[str], signal: str, *, remove_orphans: bool
 ) -> None:
     """Send a signal to containers. After SIGKILL and SIGTERM, their services stay stopped."""
+    from holdfast.applications.commands.compose import service_lifecycle
+
     select = service_selection.select if remove_orphans else service_selection.select_active
     selection = await select(cluster, services)
     running, stopping = selection.running(), []
@@ -75,6 +72,8 @@ async def command(
 
 
 async def _send(cluster: ApplicationClient, container: ProjectContainer, signal: str) -> None:
+    from holdfast.applications.commands.compose import pod_operations
+
     progress.report("Container", container.name, "Killing")
     if cause := await pod_operations.perform(cluster, [container], OperationSpec(signal=signal)):
         raise click.ClickException(f"cannot send {signal} to {container.name}: {cause}")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.applications.commands.compose import invocation, service_lifecycle, service_selection
+from holdfast.applications.commands.compose import invocation, service_selection
 from holdfast.applications.model import names
 from holdfast.cli import session, waits
 from holdfast.system.text import phrases
@@ -24,6 +24,8 @@ _NAMED_MAX = 5
 @invocation.changing_project
 async def stop(cluster: ApplicationClient, services: Sequence[str], grace_s: int | None) -> None:
     """Stop services, each before those that it depends on. Their volumes stay."""
+    from holdfast.applications.commands.compose import service_lifecycle
+
     await service_lifecycle.stop(await service_selection.select_active(cluster, services), grace_s)
 
 
@@ -41,6 +43,8 @@ async def start(
     cluster: ApplicationClient, services: Sequence[str], timeout_s: float, *, wait: bool
 ) -> None:
     """Start services that have been stopped or created, with those that they depend on."""
+    from holdfast.applications.commands.compose import service_lifecycle
+
     selection = await service_selection.select_active(cluster, services)
     chosen = [each for each in selection.chosen if service_lifecycle.is_created(selection, each)]
     found = {names.label_value(each.name) for each in chosen}
@@ -60,6 +64,8 @@ async def restart(
     cluster: ApplicationClient, services: Sequence[str], grace_s: int | None, *, no_deps: bool
 ) -> None:
     """Restart the containers of services, and start stopped ones. It applies no changes."""
+    from holdfast.applications.commands.compose import service_lifecycle
+
     selection = await service_selection.select_active(cluster, services)
     chosen = [
         each

@@ -10,14 +10,14 @@ import click
 
 from holdfast.applications.commands.app.logs import LogFlags, seconds_ago
 from holdfast.applications.commands.app.logs import flags as log_flags
-from holdfast.applications.commands.compose import invocation, snapshots
-from holdfast.applications.commands.compose.logs import LogScope, ProjectLogs
+from holdfast.applications.commands.compose import invocation
 from holdfast.applications.commands.projects import targets
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from holdfast.applications.commands.compose import snapshots
     from holdfast.applications.operations.client import ApplicationClient
 
 
@@ -49,6 +49,9 @@ def command(
     target: ClusterTarget, services: tuple[str, ...], until: float | None, number: int, **flags: Any
 ) -> None:
     """Print the logs of the project's containers, in order of time."""
+    from holdfast.applications.commands.compose import snapshots
+    from holdfast.applications.commands.compose.logs import LogScope, ProjectLogs
+
     if number and len(services) != 1:
         raise click.UsageError("--index requires one service to be selected")
     options, until_time = LogFlags(**flags), 0 if until is None else max(1, time.time() - until)

@@ -10,10 +10,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.applications.commands.app import listing
-from holdfast.applications.commands.compose import formats, snapshots, tables
+from holdfast.applications.commands.compose import formats, tables
 from holdfast.applications.commands.projects.containers import DockerState
-from holdfast.applications.operations.client import find_all
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
 
@@ -56,6 +54,10 @@ async def command(
     as_json: bool,
 ) -> None:
     """List the running projects of all namespaces that you may read, or of the one in -n."""
+    from holdfast.applications.commands.app import listing
+    from holdfast.applications.commands.compose import snapshots
+    from holdfast.applications.operations.client import find_all
+
     if target.namespace_flag:
         found = await find_all(client, target.namespace_flag)
     else:

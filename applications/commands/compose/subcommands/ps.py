@@ -18,7 +18,6 @@ from holdfast.applications.commands.compose.rows import ContainerRow
 from holdfast.applications.commands.projects import containers, targets
 from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
 from holdfast.applications.model import names
-from holdfast.applications.operations import services as deployed_services
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
@@ -116,6 +115,8 @@ def command(
     only_services: bool,
 ) -> None:
     """List the project's containers."""
+    from holdfast.applications.operations import services as deployed_services
+
     wanted_states = {*states, *filtered}
 
     def is_shown(container: ProjectContainer) -> bool:

@@ -11,18 +11,17 @@ import click
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.values import names
 from holdfast.applications.commands.compose import invocation
-from holdfast.applications.commands.images import node_images, prepared_images, progress
-from holdfast.applications.commands.images.prepared_images import PreparedImage
-from holdfast.applications.commands.projects import known_values, targets
+from holdfast.applications.commands.images import node_images, progress
+from holdfast.applications.commands.projects import targets
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.projects.project_targets import ProjectUse
-from holdfast.applications.compose import processes
 from holdfast.applications.compose.errors import invalid_keys
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.image_pulls_pb2 import PulledImage
+    from holdfast.applications.commands.images.prepared_images import PreparedImage
     from holdfast.applications.compose.reading import Tree
     from holdfast.applications.operations.client import ApplicationClient
 
@@ -44,6 +43,7 @@ def command(
     target: ClusterTarget, services: tuple[str, ...], policy: str | None, **flags: bool
 ) -> None:
     """Have the nodes pull the services' images. The next `up` replaces those that have changed."""
+    from holdfast.applications.commands.projects import known_values
 
     async def work(cluster: ApplicationClient) -> None:
         loading, warn = targets.load_options(), WarningPrinter().warn
@@ -71,6 +71,9 @@ def command(
 
 async def _pull_all(cluster: ApplicationClient, services: Mapping[str, Tree]) -> list[str]:
     """Pull each image once, record those that are new, and return the errors."""
+    from holdfast.applications.commands.images import prepared_images
+    from holdfast.applications.commands.images.prepared_images import PreparedImage
+
     if not services:
         return []
     await node_images.create_namespace(cluster)
@@ -99,6 +102,8 @@ async def _pull_all(cluster: ApplicationClient, services: Mapping[str, Tree]) ->
 
 
 def _key(service: Tree) -> tuple[str, str, bool]:
+    from holdfast.applications.compose import processes
+
     return service["image"], processes.architecture_of(service), _may_skip(service)
 
 

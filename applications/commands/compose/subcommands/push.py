@@ -10,7 +10,7 @@ import click
 
 from holdfast.api.errors import ApiError
 from holdfast.applications.commands.compose import invocation
-from holdfast.applications.commands.images import build_flags, builds, progress
+from holdfast.applications.commands.images import build_flags, progress
 from holdfast.applications.commands.projects import targets
 from holdfast.applications.compose.errors import invalid
 from holdfast.cli.features.images import builders, publisher
@@ -63,6 +63,8 @@ async def push(
     may_fail: bool = False,
 ) -> None:
     """Push each tag of those services that have an `image` and a `build`. Raises ApiError."""
+    from holdfast.applications.commands.images import builds
+
     is_quiet = progress.mode() == "quiet"
     named = [name for name in services if {"image", "build"} <= project.services[name].keys()]
     for name in (each for each in services if each not in named):

@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.applications.commands.compose import invocation, service_lifecycle, service_selection
+from holdfast.applications.commands.compose import invocation, service_selection
 from holdfast.applications.commands.images import progress
 from holdfast.applications.commands.projects import containers
 from holdfast.applications.model import inventory, names
-from holdfast.applications.operations import removal
 from holdfast.cli import confirmation
 from holdfast.cli.output import deleted_volumes
 
@@ -29,6 +28,9 @@ async def command(
     cluster: ApplicationClient, services: Sequence[str], *, force: bool, stop: bool, volumes: bool
 ) -> None:
     """Remove stopped services, so that only `up` starts them again. Their named volumes stay."""
+    from holdfast.applications.commands.compose import service_lifecycle
+    from holdfast.applications.operations import removal
+
     selection = await service_selection.select_active(cluster, services)
     chosen = [
         each

@@ -14,8 +14,7 @@ from holdfast.api.core.v1.core_pb2 import Container, Pod
 from holdfast.api.values import text_encoding
 from holdfast.applications.commands.app import one_off_pods, process_flags
 from holdfast.applications.commands.app.one_off_pods import OneOffOptions
-from holdfast.applications.commands.compose import invocation, run_pods, run_workloads, up_flags
-from holdfast.applications.commands.compose.run_workloads import RunWorkload
+from holdfast.applications.commands.compose import invocation, run_pods, up_flags
 from holdfast.applications.commands.images import progress
 from holdfast.applications.commands.projects import completers, containers, targets, value_flags
 from holdfast.applications.commands.projects.files import LocalFiles
@@ -27,6 +26,7 @@ from holdfast.cli.input import generators
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
+    from holdfast.applications.commands.compose.run_workloads import RunWorkload
     from holdfast.applications.operations.client import ApplicationClient
 
 
@@ -101,6 +101,8 @@ def command(
     **given: Any,
 ) -> None:
     """Run a command in a new pod of SERVICE, after starting the services that it depends on."""
+    from holdfast.applications.commands.compose import run_workloads
+
     flags = _RunFlags(*(given[name] for name in _RunFlags._fields))
     if flags.service_ports and flags.publish:
         raise click.UsageError("--service-ports and --publish are incompatible")
@@ -159,6 +161,8 @@ def _extras(flags: _RunFlags) -> Container:
 async def _customize(
     cluster: ApplicationClient, pod: Pod, extras: Container, workload: RunWorkload, flags: _RunFlags
 ) -> None:
+    from holdfast.applications.commands.compose import run_workloads
+
     run_pods.extend(pod, extras, workload.message)
     pod.metadata.annotations.update(generators.parse_pairs(flags.labels, "--label"))
     if flags.name:

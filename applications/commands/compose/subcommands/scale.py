@@ -8,14 +8,8 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.applications.commands.app.lifecycle import parse_counts
-from holdfast.applications.commands.compose import (
-    invocation,
-    launch,
-    service_lifecycle,
-    service_selection,
-    up_flags,
-)
-from holdfast.applications.commands.projects import completers, project_lookup, targets
+from holdfast.applications.commands.compose import invocation, service_lifecycle, service_selection
+from holdfast.applications.commands.projects import completers, targets
 from holdfast.applications.commands.projects.project_targets import ProjectUse
 from holdfast.applications.model import names
 from holdfast.applications.operations import lifecycle as operations
@@ -41,6 +35,8 @@ def command(target: ClusterTarget, counts: dict[str, int], *, no_deps: bool) -> 
 
     It also applies the files to these services, unless `deploy` has made the project.
     """
+    from holdfast.applications.commands.compose import launch, up_flags
+    from holdfast.applications.commands.projects import project_lookup
 
     async def work(cluster: ApplicationClient) -> None:
         options = targets.load_options()

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.applications.commands.app.logs import LogFlags
-from holdfast.applications.commands.compose import invocation, launch, up_flags
+from holdfast.applications.commands.compose import invocation, up_flags
 from holdfast.applications.commands.compose.up_flags import UpFlags, UpRequest
 from holdfast.applications.commands.projects import completers, targets
 from holdfast.applications.commands.projects.project_targets import ProjectUse
@@ -86,6 +85,8 @@ _NEED_ATTACHMENT = (
 @targets.releasing_project_flags
 def command(target: ClusterTarget, services: tuple[str, ...], **given: Any) -> None:
     """Create or update the services, and follow their logs until Ctrl-C stops them."""
+    from holdfast.applications.commands.compose import launch
+
     flags = UpFlags.of(given)
     for detaching in ("detach", "wait", "no_start"):
         up_flags.check_exclusive(given, detaching, *_NEED_ATTACHMENT)
@@ -120,6 +121,7 @@ def command(target: ClusterTarget, services: tuple[str, ...], **given: Any) -> N
 def _attach_options(
     request: UpRequest, services: Sequence[str], given: Mapping[str, Any]
 ) -> AttachedUpOptions:
+    from holdfast.applications.commands.app.logs import LogFlags
     from holdfast.applications.commands.compose.attachment import AbortCondition, AttachedUpOptions
 
     project, selected, decisive = request.project, request.selected, given["exit_code_from"]

@@ -7,12 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.applications.commands.compose import (
-    invocation,
-    service_selection,
-    snapshots,
-    teardown,
-)
+from holdfast.applications.commands.compose import invocation, service_selection
 from holdfast.applications.commands.projects import completers, targets
 from holdfast.applications.commands.projects.containers import DockerState
 from holdfast.applications.commands.projects.project_targets import ProjectUse
@@ -32,6 +27,7 @@ if TYPE_CHECKING:
 @targets.project_flags
 def command(target: ClusterTarget, wanted: Sequence[str], *, down_project: bool) -> None:
     """Wait until the containers of services have exited, and exit with the code of the last."""
+    from holdfast.applications.commands.compose import teardown
 
     async def work(cluster: ApplicationClient) -> None:
         code = await _wait(await service_selection.select(cluster, wanted))
@@ -49,6 +45,8 @@ async def _wait(selection: ServiceSelection) -> int:
 
     A container that is restarted has exited too. Replicas that have ended count if none runs.
     """
+    from holdfast.applications.commands.compose import snapshots
+
     present = [each for each in selection.containers() if each.pod]
     running = [each for each in present if each.state is not DockerState.EXITED]
     if not (awaited := running or [each for each in present if each.number]):

@@ -6,13 +6,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.applications.commands.compose import invocation, launch, watcher
-from holdfast.applications.commands.compose.up_flags import UpRequest
+from holdfast.applications.commands.compose import invocation
 from holdfast.applications.commands.images import build_flags
 from holdfast.applications.commands.projects import known_values, targets, value_flags
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.projects.project_targets import ProjectUse
-from holdfast.applications.commands.releases import startup
 from holdfast.cli.session import ClusterTarget, WarningPrinter
 from holdfast.system.process.concurrency import run_until_signal
 
@@ -49,6 +47,9 @@ def command(
     The rules are in each service's `develop.watch`. Ctrl-C ends the watch, and leaves the services
     running. `up --watch` also shows their logs.
     """
+    from holdfast.applications.commands.compose import launch, watcher
+    from holdfast.applications.commands.compose.up_flags import UpRequest
+    from holdfast.applications.commands.releases import startup
 
     async def work(cluster: ApplicationClient) -> None:
         files, warn = LocalFiles(), WarningPrinter().warn
