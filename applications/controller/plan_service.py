@@ -136,8 +136,8 @@ def _planning(
             with release_writes.as_api_error():
                 return _reply_of(make_plan(), with_objects=request.with_objects)
         except ApiError as error:
-            refusal = ReleasePlanError(reason=error.reason, message=error.message)
-            return ReleasePlanReply(error=refusal)
+            rejection = ReleasePlanError(reason=error.reason, message=error.message)
+            return ReleasePlanReply(error=rejection)
 
     return reply
 

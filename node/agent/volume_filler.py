@@ -165,7 +165,7 @@ class _PodFill:
         owner = None
         if is_writer and not await run_to_end(partial(tree_copies.exists, fills.OWNED, volume)):
             owner = await self._user_of(container)
-        if not (owner or await run_to_end(partial(fills.needs_seed, volume))):
+        if owner is None and not await run_to_end(partial(fills.needs_seed, volume)):
             return
         source = next(
             each.volumeSource.image for each in self._pod.spec.volumes if each.name == seed
