@@ -52,7 +52,6 @@ def source_of(pod):
             project(web=LINKED, db={"image": "db:2"}),
             id="link",
         ),
-        pytest.param(project(web=DATABASE), project(web=DATABASE | {"scale": 3}), id="replicas"),
     ],
 )
 async def test_an_unchanged_service_takes_its_files_along(shop, before, after):
@@ -65,6 +64,17 @@ async def test_an_unchanged_service_takes_its_files_along(shop, before, after):
     )
     await shop.world.settle()
     assert old.metadata.uid not in {pod.metadata.uid for pod in pods_of(shop)}
+
+
+async def test_more_replicas_leave_the_first_pod_alone(shop):
+    await shop.deploy(project(web=DATABASE), unwatched=True)
+    await shop.finish()
+    (old,) = pods_of(shop)
+    await shop.deploy(project(web=DATABASE | {"scale": 3}), unwatched=True)
+    await shop.finish()
+    active = [*filter(readiness.pod_active, pods_of(shop))]
+    assert old.metadata.uid in {pod.metadata.uid for pod in active}
+    assert [*map(source_of, active)] == [None] * 3
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import Any
 
+from holdfast.api.codec import protowire
 from holdfast.control.raft import errors
 from holdfast.control.raft.core.effects import ApplyEntries, ReadConfirmed, ShellEffect, WriteLog
 from holdfast.control.raft.core.role import RaftRole
@@ -33,6 +34,12 @@ _PACKAGE = "released_raft"
 _OWN_IMPORT = re.compile(rb"holdfast\.control\.raft\b(?!\.changes\b)")
 
 
+def _with_current_imports(source: bytes) -> bytes:
+    """Point a released module at the other released ones, and at what has moved since."""
+    source = source.replace(b"holdfast.api.protowire", protowire.__name__.encode())
+    return _OWN_IMPORT.sub(_PACKAGE.encode(), source)
+
+
 class _ReleaseImporter(MetaPathFinder, SourceLoader):
     """Imports the release's `control/raft` from an archive in memory."""
 
@@ -41,7 +48,7 @@ class _ReleaseImporter(MetaPathFinder, SourceLoader):
         data = subprocess.run(command, capture_output=True, check=True).stdout
         with tarfile.open(fileobj=io.BytesIO(data)) as archive:
             self._sources = {
-                f"{_PACKAGE}/{member.name}": _OWN_IMPORT.sub(_PACKAGE.encode(), file.read())
+                f"{_PACKAGE}/{member.name}": _with_current_imports(file.read())
                 for member in archive
                 if (file := archive.extractfile(member))
             }

@@ -230,4 +230,4 @@ async def test_maintenance_spares_challenges_and_grpc_is_streamed(world: Ingress
     assert [rule.streams_requests for rule in world.rules("a")] == [True]
     await world.apply(ingress("a", nginx=switches | {"ssl-passthrough": "true"}))
     assert [rule.status for rule in world.rules("a")] == [503]
-    assert world.reasons("a") == ["InvalidAnnotation"]
+    assert world.reasons("a") == ["FailedClosed"]
