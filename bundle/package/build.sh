@@ -7,8 +7,7 @@ if ! /usr/bin/python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/d
     exit 1
 fi
 trap 'rm -rf work' EXIT
-# This leaves out holdfast/__init__.py, whose import hook needs Python 3.11.
-mkdir -p work/holdfast
-ln -sf ../../release/lib/python3.11/site-packages/holdfast/api work/holdfast/
+mkdir -p work
+ln -sfn ../release/lib/python3.11/site-packages/holdfast work/holdfast
 XDG_CACHE_HOME=$PWD/work TMPDIR=$PWD/work PYTHONPATH=.:work \
     /usr/bin/python3 -BS -X utf8 -m bundle.package.on_target

@@ -16,13 +16,12 @@ from bundle.package import layers, mirrors, source
 pytestmark = pytest.mark.integration
 
 IMPORT_AS_PYTHON_3_10 = """
-import ast, contextlib, datetime, enum, sys, types, typing
+import ast, contextlib, datetime, enum, sys, typing
 del contextlib.chdir, datetime.UTC, enum.StrEnum, typing.assert_never
 sys.modules["tomllib"] = None
-sys.modules["holdfast"] = types.SimpleNamespace(__path__=["holdfast"], __spec__=None)  # As build.sh
 import bundle.package.on_target
 for name, module in list(sys.modules.items()):
-    if name.startswith(("bundle", "holdfast.")):
+    if name.startswith(("bundle", "holdfast")):
         ast.parse(open(module.__file__, "rb").read(), feature_version=(3, 10))
         assert "Self" not in vars(module), name
 """

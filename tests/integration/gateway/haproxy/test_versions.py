@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import io
 import os
 import shutil
 import socket
 import sys
-import tarfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -26,6 +24,7 @@ from holdfast.system.packages import installed_programs
 from holdfast.system.packages.outside_programs import HAPROXY
 from tests.integration.gateway.haproxy import harness
 from tests.integration.gateway.haproxy.harness import agent, connect, frontend
+from tests.integration.versions import builds
 from tests.released import commits
 from tests.support.async_waiting import until
 from tests.support.cluster import haproxy_pids
@@ -43,8 +42,8 @@ pytestmark = [
 ]
 RELEASE = commits.RELEASES[-1]
 RELEASED_AGENT = """
-import asyncio, pathlib, sys, holdfast
-holdfast.__path__.insert(0, sys.argv[1])
+import asyncio, pathlib, sys
+sys.path.insert(0, sys.argv[1])
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingUpdate
 from holdfast.gateway.haproxy import plane
 assert plane.__file__.startswith(sys.argv[1])
@@ -135,15 +134,8 @@ async def shop(tmp_path: Path) -> AsyncIterator[VisitedSite]:
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return a directory with the released package `gateway`."""
-    commits.require(RELEASE)
-    folder = tmp_path_factory.mktemp("released")
-    with tarfile.open(fileobj=io.BytesIO(commits.archive(RELEASE))) as archive:
-        for member in archive:
-            if member.name.startswith("gateway/") and (file := archive.extractfile(member)):
-                (folder / member.name).parent.mkdir(parents=True, exist_ok=True)
-                (folder / member.name).write_bytes(file.read())
-    return folder
+    """Return a directory with the released build."""
+    return builds.released(tmp_path_factory.mktemp("released"), RELEASE).tree
 
 
 def switch(link: Path, target: Path) -> None:
