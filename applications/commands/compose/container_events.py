@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from holdfast.api.objects.kept_pods import is_stopped
-from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
+from holdfast.applications.model.reports import DockerState
+from holdfast.applications.operations.containers import ProjectContainer
 
 
 class ContainerEvent(NamedTuple):

@@ -24,8 +24,8 @@ from holdfast.cli.commands import cp
 from holdfast.cli.commands.cp import ContainerCommandRunner
 
 if TYPE_CHECKING:
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
 
 ARGUMENTS_MAX = 200
 """The most paths in one command."""

@@ -42,11 +42,11 @@ from holdfast.cli.session import WarningPrinter
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
     from holdfast.applications.commands.compose.snapshots import ProjectSnapshot, ProjectWatch
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.commands.releases.following import ReleaseOutcome
     from holdfast.applications.compose.projects import ComposeProject
     from holdfast.applications.model.requests import ReleaseRequest
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
     from holdfast.applications.operations.services import DeployedService
 
 START_S_MIN = 30.0

@@ -14,16 +14,16 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.messages import copy_of
 from holdfast.applications.commands.app.logs import LogFlags, LogPrinter
-from holdfast.applications.commands.projects.containers import DockerState
 from holdfast.applications.model import names
+from holdfast.applications.model.reports import DockerState
 from holdfast.applications.operations.logs import LogSelection, one_off_purpose
 from holdfast.cli.features.log_search import cursor, search
 
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.log_search_pb2 import LogLine, LogSearchRequest
     from holdfast.applications.commands.compose.snapshots import ProjectSnapshot
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
     from holdfast.applications.operations.services import DeployedService
 
 _OVERLAP_S = cursor.OVERLAP_NS / 1e9

@@ -11,8 +11,8 @@ from holdfast.api.operations.v1.operations_pb2 import Operation, OperationSpec
 from holdfast.applications.commands.compose import service_selection
 
 if TYPE_CHECKING:
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
 
 _OPERATION_S, _KEPT_S = 300, 600
 

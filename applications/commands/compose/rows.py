@@ -10,10 +10,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple, TypedDict
 
-from holdfast.applications.commands.projects import status
-from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
 from holdfast.applications.compose.short_forms import ALL_ADDRESSES
 from holdfast.applications.model import names
+from holdfast.applications.model.reports import DockerState
+from holdfast.applications.operations import pod_states
+from holdfast.applications.operations.containers import ProjectContainer
 from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
@@ -64,7 +65,7 @@ def node_ports(objects: Iterable[Service]) -> NodePorts:
     """Return the ports with a node port among a project's Services."""
     return {
         label: [port for each in own for port in each.spec.ports if port.nodePort]
-        for label, own in multimaps.grouped(objects, status.service_of).items()
+        for label, own in multimaps.grouped(objects, pod_states.service_of).items()
     }
 
 
@@ -80,7 +81,7 @@ def row_of(
     holder = pod or (service.workload.message if service else None)
     created_s = holder.metadata.creationTimestamp.seconds if holder else 0
     up_s = now - container.status.state.running.startedAt.seconds if container.status else 0
-    health = status.health_of(container, service, up_s)
+    health = pod_states.health_of(container, service, up_s)
     ports = [*publishers(container, service, published)]
     is_stopped = pod is None and container.state is DockerState.EXITED
     return ContainerRow(
@@ -124,7 +125,7 @@ def _image_name(container: ProjectContainer, service: DeployedService | None) ->
 def _status(container: ProjectContainer, health: str, now: float) -> str:
     reported = container.status
     if container.state is DockerState.CREATED:
-        reason = status.waiting_reason(container.pod) if container.pod else ""
+        reason = pod_states.waiting_reason(container.pod) if container.pod else ""
         return f"Created ({reason})" if reason else "Created"
     if reported is None:
         return container.state.title()

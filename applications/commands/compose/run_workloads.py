@@ -21,11 +21,11 @@ from holdfast.applications.commands.compose import (
     teardown,
 )
 from holdfast.applications.commands.projects import known_values, project_lookup, targets
-from holdfast.applications.commands.projects.containers import DockerState
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.commands.projects.project_targets import ProjectUse
 from holdfast.applications.commands.releases import preparation, startup
 from holdfast.applications.model import descriptions, names, objects, previews, records
+from holdfast.applications.model.reports import DockerState
 from holdfast.applications.model.users import has_named_user
 from holdfast.cli import session
 from holdfast.cli.session import WarningPrinter

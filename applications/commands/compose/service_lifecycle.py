@@ -10,9 +10,8 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import kept_pods, readiness
 from holdfast.applications.commands.app.lifecycle import LifecycleProgress
 from holdfast.applications.commands.images import progress
-from holdfast.applications.commands.projects import containers, status
 from holdfast.applications.model import objects, stops
-from holdfast.applications.operations import lifecycle, services
+from holdfast.applications.operations import containers, lifecycle, pod_states, services
 from holdfast.applications.operations.lifecycle import LifecycleEvent, LifecycleOptions
 from holdfast.cli.progress import StatusLine
 from holdfast.system.process import concurrency
@@ -104,10 +103,10 @@ class ContainerProgress(LifecycleProgress):
         numbers, earlier = self._starting[service.name]
         own = service.pods_among(pods)
         new = [pod for pod in own if pod.metadata.uid not in earlier]
-        if failure := next(filter(None, map(status.start_failure, new)), ""):
+        if failure := next(filter(None, map(pod_states.start_failure, new)), ""):
             raise self._not_started(service, f"cannot start: {failure}")
         if all(readiness.pod_finished(pod) for pod in own if pod not in new):
-            return sum(map(status.has_started, new)) >= numbers.stop - 1
+            return sum(map(pod_states.has_started, new)) >= numbers.stop - 1
         states = (each.state for pod in new for each in pod.status.containerStatuses)
         if any(state.waiting.reason == "CrashLoopBackOff" for state in states):
             raise self._not_started(service, "keeps exiting, so its earlier container still runs")

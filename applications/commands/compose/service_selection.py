@@ -14,8 +14,8 @@ from holdfast.applications.model import names
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.applications.commands.compose.snapshots import ProjectSnapshot
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
     from holdfast.applications.operations.services import DeployedService
 
 index_flag = click.option(
@@ -54,7 +54,7 @@ class ServiceSelection(NamedTuple):
 
     def running(self) -> list[ProjectContainer]:
         """Return the chosen services' containers that run."""
-        from holdfast.applications.commands.projects.containers import DockerState
+        from holdfast.applications.model.reports import DockerState
 
         return [each for each in self.containers() if each.state is DockerState.RUNNING]
 

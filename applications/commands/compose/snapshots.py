@@ -11,9 +11,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.objects import owners
-from holdfast.applications.commands.projects import containers, status
 from holdfast.applications.model import names, observation, records
-from holdfast.applications.operations import services
+from holdfast.applications.operations import containers, pod_states, services
 from holdfast.applications.operations.client import follow_list
 from holdfast.system.process.concurrency import in_background, wait_for_event
 from holdfast.system.structures import multimaps
@@ -21,8 +20,8 @@ from holdfast.system.structures import multimaps
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
     from holdfast.api.core.v1.core_pb2 import Pod
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
     from holdfast.applications.operations.services import DeployedService
 
 DELETED_PODS_MAX = 1000
@@ -59,7 +58,7 @@ class ProjectSnapshot:
 
     @cached_property
     def _pods_by_service(self) -> dict[str, list[Pod]]:
-        return multimaps.grouped(self.pods, status.service_of)
+        return multimaps.grouped(self.pods, pod_states.service_of)
 
     @cached_property
     def _replica_sets_by_owner(self) -> dict[str, list[ReplicaSet]]:

@@ -20,10 +20,10 @@ from holdfast.api.objects import (
     owners,
     readiness,
 )
-from holdfast.applications.commands.projects import containers, status
-from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
-from holdfast.applications.commands.projects.status import DockerHealth
 from holdfast.applications.model import inventory, names, shared_pods
+from holdfast.applications.model.reports import DockerHealth, DockerState
+from holdfast.applications.operations import containers, pod_states
+from holdfast.applications.operations.containers import ProjectContainer
 from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
@@ -125,7 +125,7 @@ class StartTracker:
             if is_kept and earlier is not None and earlier.state is not DockerState.CREATED:
                 if container.state is DockerState.RUNNING:
                     yield name, "Running"
-            elif status.has_started(container.pod):
+            elif pod_states.has_started(container.pod):
                 yield name, "Started"
             if is_awaited and _is_well(service, [container]):
                 yield name, "Exited" if container.state is DockerState.EXITED else "Healthy"
@@ -143,7 +143,7 @@ class StartTracker:
     ) -> bool:
         if (since := self._first_seen(container, now)) is None:
             return False
-        return status.health_of(container, service, now - since) is DockerHealth.UNHEALTHY
+        return pod_states.health_of(container, service, now - since) is DockerHealth.UNHEALTHY
 
     def _steady_at(self, container: ProjectContainer, now: float) -> float:
         is_kept = container.pod is not None and container.pod.metadata.uid in self._earlier_uids
@@ -202,7 +202,7 @@ def have_ended(snapshot: ProjectSnapshot, services: Collection[str]) -> bool:
         readiness.pod_finished(part)
         for pod in snapshot.pods
         for part in shared_pods.split(pod)
-        if status.service_of(part) in labels
+        if pod_states.service_of(part) in labels
     )
 
 
@@ -238,7 +238,7 @@ def _pods_of(snapshot: ProjectSnapshot, service: DeployedService) -> Iterator[Po
     label = names.label_value(service.name)
     own = containers.without_superseded(snapshot.pods_of(service))
     parts = (part for pod in own for part in shared_pods.split(pod))
-    return (part for part in parts if status.service_of(part) == label)
+    return (part for part in parts if pod_states.service_of(part) == label)
 
 
 def _is_observed(service: DeployedService) -> bool:
@@ -269,7 +269,7 @@ def _has_started(
 
     A container that is not ready holds a rolling update up, which is no concern of `up -d`.
     """
-    started = [each for each in own if each.pod is not None and status.has_started(each.pod)]
+    started = [each for each in own if each.pod is not None and pod_states.has_started(each.pod)]
     if service.workload.kind == "CronJob":
         return True
     if not service.is_lasting:
@@ -306,7 +306,7 @@ def _start_error(container: ProjectContainer) -> str:
             hook = f"pre_start[{each.name.split('-')[2]}]"
             advice = f"see `holdfast compose logs {container.service}`"
             return f"{container.service} {hook} exited with status {code}: {advice}"
-    failure = status.start_failure(container.pod)
+    failure = pod_states.start_failure(container.pod)
     return failure and f"services.{container.service}: it cannot start: {failure}"
 
 

@@ -12,12 +12,12 @@ from holdfast.api.errors import Reason, tolerating
 from holdfast.applications.commands.compose import image_removal, snapshots
 from holdfast.applications.commands.images import progress
 from holdfast.applications.commands.projects import project_lookup
-from holdfast.applications.commands.projects.containers import DockerState
 from holdfast.applications.compose.description import with_pod_mates
 from holdfast.applications.compose.projects import ComposeProject
 from holdfast.applications.model import inventory, names
 from holdfast.applications.model.inventory import ApplicationObject
 from holdfast.applications.model.names import CLAIM, ObjectName
+from holdfast.applications.model.reports import DockerState
 from holdfast.applications.operations import lifecycle as operations
 from holdfast.applications.operations import removal
 from holdfast.applications.operations.removal import RemovalScope

@@ -36,11 +36,12 @@ from holdfast.applications.commands.compose.sync_ledger import SyncLedger, SyncS
 from holdfast.applications.commands.compose.watch_rules import WatchAction, WatchHook, WatchRule
 from holdfast.applications.commands.images import builds
 from holdfast.applications.commands.projects import project_lookup
-from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
 from holdfast.applications.compose import processes
 from holdfast.applications.compose.errors import invalid
+from holdfast.applications.model.reports import DockerState
 from holdfast.applications.operations import client as applications
 from holdfast.applications.operations import services as deployed_services
+from holdfast.applications.operations.containers import ProjectContainer
 from holdfast.cli import session
 from holdfast.cli.commands.exec import run_in_pod
 from holdfast.cli.features.images import builders

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import Reason, tolerating
-from holdfast.applications.commands.projects import project_targets, status
+from holdfast.applications.commands.projects import project_targets
 from holdfast.applications.commands.projects.project_targets import (
     ProjectPlace,
     ProjectPresence,
@@ -19,6 +19,7 @@ from holdfast.applications.commands.projects.project_targets import (
 )
 from holdfast.applications.model import names, records, shared_pods
 from holdfast.applications.operations import client as applications
+from holdfast.applications.operations import pod_states
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -60,7 +61,7 @@ async def pods_of(project: ApplicationClient) -> list[Pod]:
     """Return a project's pods by service and age, a shared one once for each service."""
     return sorted(
         (part for pod in await project.labelled("pods") for part in shared_pods.split(pod)),
-        key=lambda pod: (status.service_of(pod), pod.metadata.creationTimestamp.seconds),
+        key=lambda pod: (pod_states.service_of(pod), pod.metadata.creationTimestamp.seconds),
     )
 
 

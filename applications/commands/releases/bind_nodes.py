@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 from holdfast.api import codec
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import Reason, tolerating
-from holdfast.applications.commands.projects import status
 from holdfast.applications.commands.projects.project_lookup import POLL_S, pods_of
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.model import names, placement
 from holdfast.applications.model.placement import ServiceGroup
+from holdfast.applications.operations import pod_states
 from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
@@ -81,13 +81,13 @@ class BindNodes:
         """Return the nodes on which each service has used a claim or a path."""
         services = {names.label_value(each.name): each.name for each in self.spec.services}
         nodes: dict[str, set[str]] = {}
-        for pod in filter(status.has_started, await pods_of(self.cluster)):
+        for pod in filter(pod_states.has_started, await pods_of(self.cluster)):
             has_data = any(
                 volume.volumeSource.HasField(source)
                 for volume in pod.spec.volumes
                 for source in ("hostPath", "persistentVolumeClaim")
             )
-            if has_data and (name := services.get(status.service_of(pod))):
+            if has_data and (name := services.get(pod_states.service_of(pod))):
                 nodes.setdefault(name, set()).update(self._machine_of(pod.spec.nodeName))
         return {name: sorted(found) for name, found in nodes.items()}
 

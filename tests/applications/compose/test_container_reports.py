@@ -10,7 +10,8 @@ import pytest
 
 from holdfast.api.core.v1.core_pb2 import Container, ContainerStatus, Pod
 from holdfast.applications.commands.compose import container_events, process_tables
-from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
+from holdfast.applications.model.reports import DockerState
+from holdfast.applications.operations.containers import ProjectContainer
 
 
 def _container(*runs: int | None) -> ProjectContainer:

@@ -28,11 +28,12 @@ from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
 from holdfast.applications.commands.compose import formats, rows, snapshots
 from holdfast.applications.commands.compose.rows import ContainerRow
-from holdfast.applications.commands.projects import containers
-from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
 from holdfast.applications.model import names
 from holdfast.applications.model.kinds import APPLICATIONS
+from holdfast.applications.model.reports import DockerState
 from holdfast.applications.operations import client as applications
+from holdfast.applications.operations import containers
+from holdfast.applications.operations.containers import ProjectContainer
 from tests.support.cluster import HOLDFAST
 
 _PROJECT_FILTER = "label=com.docker.compose.project="

@@ -21,8 +21,8 @@ from holdfast.system.text import escapes
 
 if TYPE_CHECKING:
     from holdfast.applications.commands.compose.snapshots import ProjectWatch
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
 
 _Containers = Mapping[str, "ProjectContainer"]
 """By the UIDs of their pods."""

@@ -20,8 +20,8 @@ from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
 
 _UNKNOWN = "N/A"
 _HEADINGS = ("CONTAINER", "REPOSITORY", "TAG", "PLATFORM", "IMAGE ID", "SIZE")

@@ -12,8 +12,8 @@ from holdfast.applications.commands.compose import invocation, service_selection
 from holdfast.applications.commands.images import progress
 
 if TYPE_CHECKING:
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
 
 
 _SIGNALS = (

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.applications.commands.compose import formats, tables
-from holdfast.applications.commands.projects.containers import DockerState
+from holdfast.applications.model.reports import DockerState
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
 

@@ -15,9 +15,11 @@ import click
 
 from holdfast.applications.commands.compose import formats, invocation, rows
 from holdfast.applications.commands.compose.rows import ContainerRow
-from holdfast.applications.commands.projects import containers, targets
-from holdfast.applications.commands.projects.containers import DockerState, ProjectContainer
+from holdfast.applications.commands.projects import targets
 from holdfast.applications.model import names
+from holdfast.applications.model.reports import DockerState
+from holdfast.applications.operations import containers
+from holdfast.applications.operations.containers import ProjectContainer
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 

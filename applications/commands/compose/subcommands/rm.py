@@ -9,8 +9,8 @@ import click
 
 from holdfast.applications.commands.compose import invocation, service_selection
 from holdfast.applications.commands.images import progress
-from holdfast.applications.commands.projects import containers
 from holdfast.applications.model import inventory, names
+from holdfast.applications.operations import containers
 from holdfast.cli import confirmation
 from holdfast.cli.output import deleted_volumes
 

@@ -16,11 +16,11 @@ from holdfast.applications.commands.app import one_off_pods, process_flags
 from holdfast.applications.commands.app.one_off_pods import OneOffOptions
 from holdfast.applications.commands.compose import invocation, run_pods, up_flags
 from holdfast.applications.commands.images import progress
-from holdfast.applications.commands.projects import completers, containers, targets, value_flags
+from holdfast.applications.commands.projects import completers, targets, value_flags
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.compose import env_files, short_forms
 from holdfast.applications.compose.errors import located
-from holdfast.applications.operations import services
+from holdfast.applications.operations import containers, services
 from holdfast.cli import session
 from holdfast.cli.input import generators
 from holdfast.cli.session import ClusterTarget

@@ -15,8 +15,8 @@ from holdfast.cli import session
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
 
 
 _USAGE = "/holdfast.api.rpc.v1.Usage/List"

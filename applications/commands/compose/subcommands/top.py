@@ -14,8 +14,8 @@ from holdfast.cli.commands.cp import ContainerCommandRunner
 from holdfast.cli.output import reports
 
 if TYPE_CHECKING:
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
 
 
 _OUTPUT_BYTES_MAX = 64 << 20

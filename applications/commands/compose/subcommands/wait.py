@@ -9,14 +9,14 @@ import click
 
 from holdfast.applications.commands.compose import invocation, service_selection
 from holdfast.applications.commands.projects import completers, targets
-from holdfast.applications.commands.projects.containers import DockerState
 from holdfast.applications.commands.projects.project_targets import ProjectUse
+from holdfast.applications.model.reports import DockerState
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
     from holdfast.applications.commands.compose.service_selection import ServiceSelection
-    from holdfast.applications.commands.projects.containers import ProjectContainer
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.applications.operations.containers import ProjectContainer
 
 
 @click.command("wait")

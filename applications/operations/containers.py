@@ -9,11 +9,11 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import completion, kept_pods, readiness
 from holdfast.applications.model import names, shared_pods
+from holdfast.applications.model.reports import DockerState
 from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
@@ -22,15 +22,6 @@ if TYPE_CHECKING:
 
 REPLICAS_SHOWN_MAX = 1000
 """The most containers that are listed for a service that has no pods."""
-
-
-class DockerState(StrEnum):
-    """The state of a container, in Docker's words."""
-
-    CREATED = "created"
-    RUNNING = "running"
-    RESTARTING = "restarting"
-    EXITED = "exited"
 
 
 class ProjectContainer(NamedTuple):

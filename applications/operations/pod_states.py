@@ -5,15 +5,15 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from holdfast.applications.model import names
+from holdfast.applications.model.reports import DockerHealth
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.api.messages import ApiObject
-    from holdfast.applications.commands.projects.containers import ProjectContainer
+    from holdfast.applications.operations.containers import ProjectContainer
     from holdfast.applications.operations.services import DeployedService
 
 _CANNOT_START = {
@@ -24,16 +24,6 @@ _CANNOT_START = {
     "InvalidImageName",
     "RunContainerError",
 }
-
-
-class DockerHealth(StrEnum):
-    """The result of a container's health check, in Docker's words."""
-
-    NONE = ""
-    """The container has no check, or does not run."""
-    STARTING = "starting"
-    HEALTHY = "healthy"
-    UNHEALTHY = "unhealthy"
 
 
 def service_of(message: ApiObject) -> str:
