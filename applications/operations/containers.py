@@ -94,7 +94,7 @@ def without_leftovers(
 ) -> list[ProjectContainer]:
     """Leave out what a change or a smaller scale has stopped, whose pod is about to vanish."""
     counts = {
-        each.name: max(each.workload.message.spec.replicas, _without_pods(each)[0])
+        each.name: max(each.workload.message.spec.replicas, without_pods(each)[0])
         for each in deployed
         if each.is_lasting
     }
@@ -118,7 +118,7 @@ def _replicas(
         yield ProjectContainer(
             name, service.name, number, _state_of(pod), pod.spec.containers[0], pod
         )
-    count, state = _without_pods(service)
+    count, state = without_pods(service)
     for number in range(len(present) + 1, count + 1):
         name = name_of(project, service, number)
         yield ProjectContainer(name, service.name, number, state, service.container, None)
@@ -160,7 +160,7 @@ def _state_of(pod: Pod) -> DockerState:
     return DockerState.EXITED if is_over else DockerState.RESTARTING
 
 
-def _without_pods(service: DeployedService) -> tuple[int, DockerState]:
+def without_pods(service: DeployedService) -> tuple[int, DockerState]:
     """Return how many containers a service has even if it has no pods, and their state."""
     from holdfast.applications.model import stops
 
