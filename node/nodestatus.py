@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects import run_states
 from holdfast.api.objects.network_probes import PROXY_SILENT
 from holdfast.api.objects.node_network import DIVERGED, NETPROXY_DOWN
 from holdfast.api.objects.pods import volume_fills
@@ -20,9 +21,10 @@ from holdfast.api.objects.storage import claims, deleted
 FEATURES = (
     claims.CLAIMS_FEATURE,
     deleted.FEATURE,
+    volume_fills.FEATURE,
+    run_states.FEATURE,
     "ExecOverrides",
     "RuntimeOptions",
-    volume_fills.FEATURE,
 )
 """The features that every agent declares, also a hollow one. Only a leader of 0.5.0 reads the last
 two, and keeps runtime options and the overrides of `exec` from a node without them."""

@@ -19,8 +19,8 @@ from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import (
     application_helpers,
     application_labels,
-    kept_pods,
     labels,
+    run_states,
     templates,
 )
 from holdfast.api.objects.pods import runtime_options
@@ -57,7 +57,7 @@ def _without_ignored_parts(template: PodTemplateSpec) -> PodTemplateSpec:
     spec = template.spec
     template.metadata.labels.pop(templates.HASH_LABEL, None)
     template.metadata.annotations.pop(application_labels.DIGEST_ANNOTATION, None)
-    template.metadata.annotations.pop(kept_pods.RESTARTED_AT, None)
+    template.metadata.annotations.pop(run_states.RESTARTED_AT, None)
     for key in [*filter(runtime_options.is_fill, template.metadata.annotations)]:
         del template.metadata.annotations[key]
     remove_where(spec.initContainers, lambda each: application_helpers.is_container(each.name))

@@ -18,7 +18,7 @@ from holdfast.api import kinds
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns import waiting
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import completion, conditions, owners, records, templates
+from holdfast.api.objects import conditions, owners, records, run_states, templates
 from holdfast.api.values import names
 from holdfast.system.structures.sized_caches import sized_cache
 
@@ -381,7 +381,7 @@ def failure_of(dependency: Dependency, target: Any) -> str:
         return "has failed"
     if dependency.resource == PODS and target.status.phase == "Succeeded":
         return "has ended" if dependency.condition is _READY else ""
-    if dependency.resource == DEPLOYMENTS and (ended := completion.failure_of(target)):
+    if dependency.resource == DEPLOYMENTS and (ended := run_states.failure_of(target)):
         has_started = not application_helpers.is_hook(ended.container)
         if not (ended.replicas or (has_started and dependency.condition is AwaitedState.STARTED)):
             return f"has failed with exit code {ended.exit_code}, and stays stopped"

@@ -155,7 +155,7 @@ class NodeDrainer:
         self, client: Client, nodes: list[str], *, is_dry: bool
     ) -> None:
         """Ask in a terminal. A script is only warned, because a drain exists to remove pods."""
-        from holdfast.api.objects import kept_pods
+        from holdfast.api.objects import run_states
 
         names = []
         for node in nodes:
@@ -163,8 +163,8 @@ class NodeDrainer:
             pods = (await client.list("pods", fields=fields, labels=labels)).objects
             names += [
                 f"{pod.metadata.namespace}/{pod.metadata.name}"
-                for pod in filter(kept_pods.keeps_files, pods)
-                if kept_pods.has_run(pod)
+                for pod in filter(run_states.keeps_files, pods)
+                if run_states.has_run(pod)
             ]
         if not names:
             return

@@ -3,7 +3,8 @@
 A decision creates or deletes at most `WRITES_MAX` pods. The controllers also adopt orphaned pods
 that match the selector, release pods that no longer match, and maintain the status. Pod counts come
 from the `PodTally`, never from a scan. The tally keeps each owner's pods in groups with the same
-state, ready time and labels.
+state, ready time and labels. `docker_replicas` has all that departs from Kubernetes for the sake of
+Compose services.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -19,9 +20,9 @@ from holdfast.api import kinds, selectors
 from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import completion, events, labels, last_good, readiness
+from holdfast.api.objects import events, labels, last_good, readiness
 from holdfast.api.objects.conditions import remove_conditions, set_count
-from holdfast.control.controllers import ended_replicas, replica_templates, scale_down
+from holdfast.control.controllers import docker_replicas, scale_down
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaState
 from holdfast.control.controllers.reconcile import (
@@ -103,7 +104,7 @@ class ReplicaSetController:
         replica_set: apps.ReplicaSet = entry.message
         owner = PodOwner(kinds.by_resource(self._resource), replica_set, self._source)
         groups = self._tally.groups_of(replica_set.metadata.uid)
-        if completed := ended_replicas.count_ended(view, entry, groups, now):
+        if completed := docker_replicas.count_ended(view, entry, groups, now):
             return completed
         selector = selectors.from_message(replica_set.spec.selector)
         counts = count_replicas(groups, replica_set, now)
@@ -162,13 +163,13 @@ class ReplicaSetController:
         if missing > 0:
             batch_size = owner.creations_max(batch_size)
             template = last_good.pod_template(replica_set.spec.template, replica_set)
-            each = replica_templates.tailored(view, replica_set, template, groups, batch_size)
+            each = docker_replicas.pod_templates(view, replica_set, template, groups, batch_size)
             if each is None:
                 return owner.create_pods(template, batch_size), batch_size < missing
             return [owner.create_pods(own, 1)[0] for own in each], len(each) < missing
         if missing == 0:
             return [], False
-        if (stops := ended_replicas.stop_pods(view, replica_set)) is not None:
+        if (stops := docker_replicas.halt_pods(view, replica_set)) is not None:
             return stops[:batch_size], batch_size < len(stops)
         namespace = replica_set.metadata.namespace
         chosen = scale_down.choose_victims(groups, batch_size, _pod_getter(view, namespace))
@@ -178,7 +179,7 @@ class ReplicaSetController:
 def _old_finished_pods(
     view: ClusterView, replica_set: apps.ReplicaSet, groups: scale_down.Groups
 ) -> list[str]:
-    """Return the names of the oldest pods beyond FINISHED_PODS_MAX, except for completed work."""
+    """Return the names of the oldest pods beyond FINISHED_PODS_MAX, except those that stay."""
     finished = [names for group, names in groups.items() if group.state is ReplicaState.FINISHED]
     if sum(map(len, finished)) <= FINISHED_PODS_MAX:
         return []
@@ -189,7 +190,7 @@ def _old_finished_pods(
         for name in names
         if (pod := view.get("pods", namespace, name))
         and not pod.is_deleting
-        and completion.COMPLETED not in pod.message.metadata.annotations
+        and not docker_replicas.must_stay(pod.message)
     )
     return [name for _, name in by_age[:-FINISHED_PODS_MAX]]
 
@@ -206,9 +207,7 @@ def _with_on_failure(
 def _next_creation_at(
     view: ClusterView, replica_set: apps.ReplicaSet, groups: scale_down.Groups, now: float
 ) -> float:
-    """A pod that has ended by itself is never replaced, even before it is counted."""
-    is_held = replica_templates.waits_for_first_pod(view, replica_set, groups)
-    if is_held or ended_replicas.uncounted(view, replica_set, groups):
+    if docker_replicas.holds_new_pods(view, replica_set, groups):
         return now + HOLD_S
     return retry_at(view, replica_set.metadata.namespace, groups)
 
@@ -227,8 +226,7 @@ def retry_at(view: ClusterView, namespace: str, groups: scale_down.Groups) -> fl
         pod.message.metadata.creationTimestamp.seconds
         for names in failed
         for name in names
-        if (pod := view.get("pods", namespace, name))
-        and completion.COMPLETED not in pod.message.metadata.annotations
+        if (pod := view.get("pods", namespace, name)) and not docker_replicas.must_stay(pod.message)
     ]
     return max(created) + backoff_s(len(created), 0.25, RETRY_MAX_S) if len(created) > 1 else 0.0
 

@@ -9,8 +9,7 @@ then lower `controller.kubernetes.io/pod-deletion-cost`, more replicas on the sa
 less time, more restarts, younger. The first three criteria come from `PodTally`, which groups an
 owner's pods by state, ready time and labels. The rest are evaluated for at most `RANKED_MAX`
 candidates, most recently ready first, so that scaling down a ReplicaSet with 50,000 pods takes
-little time. Among a Compose service's pods of the same state and cost, the last replica goes first,
-as in Docker, because each has files of its own.
+little time. `docker_replicas` may decide among pods of the same state and cost.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -21,8 +20,8 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import kept_pods
 from holdfast.api.objects.labels import DELETION_COST, LEAVING
+from holdfast.control.controllers import docker_replicas
 from holdfast.control.controllers.pod_tally import ReplicaGroup, ReplicaState, ready_since
 
 if TYPE_CHECKING:
@@ -83,8 +82,7 @@ def _candidates(groups: Groups, state: ReplicaState, count: int) -> list[str]:
 
 def _rank(names: list[str], pod_of: Callable[[str], core.Pod | None]) -> list[str]:
     pods = {name: pod for name in names if (pod := pod_of(name)) is not None}
-    if all(map(kept_pods.keeps_files, pods.values())):
-        juniors = sorted(pods, key=lambda name: kept_pods.seniority(pods[name]), reverse=True)
+    if (juniors := docker_replicas.deletion_order(pods)) is not None:
         return sorted(juniors, key=lambda name: _cost(pods[name]))
     pods_per_node = Counter(pod.spec.nodeName for pod in pods.values())
 

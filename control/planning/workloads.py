@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import kinds
-from holdfast.api.objects import completion, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.planning.diagnosis.result import HealthProblem, join_causes
 from holdfast.control.planning.event_history import latest_warnings
@@ -145,9 +145,9 @@ def describe_final_exit(pod: str, container: str, exit_code: int) -> str:
 
 
 def _deployment(view: ClusterView, message: Any) -> Iterator[HealthProblem]:
-    if failure := completion.failure_of(message):
+    if failure := run_states.failure_of(message):
         yield HealthProblem(REPLICA_FAILED, describe_final_exit(*failure[:3]))
-    elif not completion.has_completed(message):
+    elif not run_states.has_completed(message):
         yield from _scaled_to_zero(view, message)
     if message.spec.paused:
         yield HealthProblem(

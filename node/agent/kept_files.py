@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import kept_pods
+from holdfast.api.objects import run_states
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.runtime.interface import (
     LABEL_NAMESPACE,
@@ -35,13 +35,13 @@ async def take_over(
 async def _in_kept_pod(
     runtime: Runtime, pod: Pod, start: StartContainer, image: RuntimeImage
 ) -> str:
-    """Return the last container of the same name and image in the pod's `FILES_FROM`, or "".
+    """Return the last container of the same name and image in the pod's `files_from`, or "".
 
-    Anyone can write that annotation, so it reaches no other namespace.
+    Anyone can write that state, so it reaches no other namespace.
     """
-    uid = pod.metadata.annotations.get(kept_pods.FILES_FROM)
+    state = run_states.pod_state(pod)
+    uid, changed = state.files_from, state.changed.split(",")
     has_own_users = pod.spec.HasField("hostUsers") and not pod.spec.hostUsers
-    changed = pod.metadata.annotations.get(kept_pods.CHANGED_CONTAINERS, "").split(",")
     is_service = not start.init or is_sidecar(start.container)
     if not uid or not is_service or start.container.name in changed or has_own_users:
         return ""

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import structlog
 
-from holdfast.api.objects import kept_pods
+from holdfast.api.objects import run_states
 from holdfast.node.agent import containers, sandboxes
 from holdfast.node.cgroups import ContainerCgroup
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
@@ -349,6 +349,6 @@ def _holds_files(
         for record in machine.containers
         if record.ended is not None and record.stage is not ContainerStage.RUNNING
     }
-    return kept_pods.keeps_files(machine.pod) and any(
+    return run_states.keeps_files(machine.pod) and any(
         each.sandbox_id == sandbox.id and each.id in needed for each in containers
     )

@@ -9,7 +9,7 @@ import structlog
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.local.dns_clients import DnsClients
-from holdfast.api.objects import kept_pods
+from holdfast.api.objects import run_states
 from holdfast.node import userns
 from holdfast.node.agent import _orphans, host_ports
 from holdfast.node.dependencies import ContainerOwner, NodeDependencies
@@ -88,7 +88,7 @@ async def retire(deps: NodeDependencies, pod: core.Pod, sandbox_id: str) -> None
     If the pod keeps its files, the sandbox is only stopped, because its containers have them. The
     periodic relist removes it once their successors run.
     """
-    if kept_pods.keeps_files(pod):
+    if run_states.keeps_files(pod):
         deps.owners.forget(sandbox_id)
         await deps.runtime.stop_sandbox(sandbox_id)
     else:

@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import application_helpers, completion
+from holdfast.api.objects import application_helpers, run_states
 from holdfast.api.objects.pods.restarts import RESTART_ALL, action
 from holdfast.api.objects.readiness import NODE_STOPPED
 from holdfast.api.objects.storage import fencing
@@ -58,11 +58,11 @@ def completes(record: ContainerRecord, state: PodState, exit_code: int) -> bool:
     Do not call it for an exit that the agent did not witness, because a server that was stopped
     with its machine may have exited with 0 too.
     """
-    if not completion.may_complete(state.pod):
+    if not run_states.may_complete(state.pod):
         return False
     if record.init and not (exit_code and application_helpers.is_hook(record.name)):
         return False
-    limit = completion.max_restarts(state.pod)
+    limit = run_states.max_restarts(state.pod)
     if exit_code and (limit is None or record.failures < limit):
         return False
     return not is_interrupted(record, state)

@@ -13,7 +13,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import kept_pods
+from holdfast.api.objects import run_states
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.pods.ephemeral import as_container
 from holdfast.api.objects.pods.restarts import can_restart_all
@@ -74,7 +74,7 @@ class PodFailure(NamedTuple):
     @property
     def phase(self) -> str:
         """The pod's last phase. It has not failed if it was told to stop."""
-        return "Succeeded" if self.reason == kept_pods.STOPPED else "Failed"
+        return "Succeeded" if self.reason == run_states.HALTED_REASON else "Failed"
 
 
 SANDBOX_LOST = PodFailure(
@@ -341,7 +341,7 @@ class PodState:
 
         They never list a static pod as terminating, because its mirror pod is deleted only later.
         """
-        is_stopped = self.lifecycle is PodLifecycle.LIVE and kept_pods.is_stopped(self.pod)
+        is_stopped = self.lifecycle is PodLifecycle.LIVE and run_states.is_halted(self.pod)
         is_ending = is_stopped or self.lifecycle is PodLifecycle.ENDING
         return is_ending and not self.removed and not mirrors.is_static(self.pod)
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 
-from holdfast.api.objects import kept_pods
+from holdfast.api.objects import run_states
 from holdfast.api.objects.storage.claims import is_claim
 from holdfast.node.machine import instructions, pod_resize, restarts, termination
 from holdfast.node.machine.containers import ContainerRecord, ContainerStage
@@ -81,7 +81,7 @@ def _expire(state: PodState, now: float, out: Out) -> None:
 def _stop_for_good(state: PodState, failure: PodFailure, now: float, out: Out) -> None:
     """Stop the containers of a pod that stays. One that was told to stop is drained first."""
     grace_s = state.spec_grace_s() if failure.grace_s is None else failure.grace_s
-    if failure.reason != kept_pods.STOPPED or _is_drained(state, grace_s, out):
+    if failure.reason != run_states.HALTED_REASON or _is_drained(state, grace_s, out):
         _stop_all(state, now, out, grace_s)
 
 
@@ -176,7 +176,7 @@ def _maybe_start(state: PodState, record: ContainerRecord, out: Out) -> None:
 
 def _files_from(state: PodState, record: ContainerRecord) -> str:
     """A Compose service finds its own files again after any restart, as it does in Docker."""
-    is_kept = kept_pods.keeps_files(state.pod)
+    is_kept = run_states.keeps_files(state.pod)
     return record.ended.id if is_kept and record.ended is not None else record.files_from
 
 

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Any
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import first_request, grace_periods, kept_pods, terminations
+from holdfast.api.objects import first_request, grace_periods, run_states, terminations
 from holdfast.node.machine import events, pod_resize, restarts, termination
 from holdfast.node.machine.containers import (
     OUT_OF_MEMORY,
@@ -104,14 +104,14 @@ def _on_pod_changed(state: PodState, event: events.PodChanged, _now: float, _out
     if pod.metadata.HasField("deletionTimestamp"):
         is_killed = grace_periods.requested_s(pod) == 0
         _begin_deletion(state, 0 if is_killed else pod.metadata.deletionGracePeriodSeconds)
-    elif kept_pods.is_stopped(pod) and state.lifecycle is PodLifecycle.LIVE:
+    elif run_states.is_halted(pod) and state.lifecycle is PodLifecycle.LIVE:
         _begin_stop(state, grace_periods.requested_s(pod))
 
 
 def _begin_stop(state: PodState, grace_s: int | None) -> None:
     """Begin to stop a pod that stays, or shorten its grace period."""
-    if state.failure is None or state.failure.reason == kept_pods.STOPPED:
-        state.failure = PodFailure(kept_pods.STOPPED, "The service was stopped.", grace_s)
+    if state.failure is None or state.failure.reason == run_states.HALTED_REASON:
+        state.failure = PodFailure(run_states.HALTED_REASON, "The service was stopped.", grace_s)
         state.dirty = True
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import kept_pods
+from holdfast.api.objects import run_states
 from holdfast.api.objects.pods import bandwidth
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.api.values.names import image_on_node
@@ -130,7 +130,7 @@ def build_sandbox_spec(
     contexts += [
         ephemeral.ephemeralContainerCommon.securityContext for ephemeral in spec.ephemeralContainers
     ]
-    keeps_files = {LABEL_KEEPS_FILES: "true"} if kept_pods.keeps_files(pod) else {}
+    keeps_files = {LABEL_KEEPS_FILES: "true"} if run_states.keeps_files(pod) else {}
     return SandboxSpec(
         name=meta.name,
         namespace=meta.namespace,

@@ -149,6 +149,7 @@ sections:
       completed: Pod, Deployment | It has ended under `may-complete` or `max-restarts`, or the pod has `stop`.
       keep-pods: Deployment | `app stop` or `compose stop` has taken its replicas away, so its pods [stay with their files](compose.md#files-outside-volumes).
       stop: Pod | Its node stops its containers, and it succeeds.
+      run-state: Deployment, Job, CronJob, Pod | Whether it was stopped or has ended, and whose [files](compose.md#files-outside-volumes) a pod takes over, as JSON.
       restartedAt: Pod template | When `app restart` or `compose restart` replaced its pods. Unlike `rollout restart`, that lets them hand their files on.
       scheduled-since: CronJob | When an application's task was last resumed or given another schedule. No earlier run is due.
       files-from: Pod | The UID of the stopped pod whose files it takes over.

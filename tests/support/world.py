@@ -21,7 +21,7 @@ from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, Identity
-from holdfast.api.objects import kept_pods, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.pods import volume_fills
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
@@ -285,7 +285,7 @@ class World:
             elif not pod.spec.nodeName:
                 bound = core.Pod(spec=core.PodSpec(nodeName=node))
                 intents.append(Intent(IntentVerb.UPDATE, *entry.key, bound, "binding"))
-            elif kept_pods.is_stopped(pod) and not readiness.pod_finished(pod):
+            elif run_states.is_halted(pod) and not readiness.pod_finished(pod):
                 intents.append(self.finished(entry))
             elif pod.status.phase == "Pending" and pod.spec.containers[0].image != "broken":
                 intents.append(self.running(entry))
@@ -373,7 +373,7 @@ class World:
     async def node(self, name: str = "n1", ready: str = "True") -> None:
         """Create a node with the given status in its Ready condition."""
         await self.create("nodes", {"metadata": {"name": name}})
-        await self.ready(name, ready, [volume_fills.FEATURE])
+        await self.ready(name, ready, [volume_fills.FEATURE, run_states.FEATURE])
 
     async def ready(self, name: str, status: str, features: Sequence[str] = ()) -> None:
         """Set the status of the node's Ready condition, and declare further features."""

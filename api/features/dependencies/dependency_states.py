@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from holdfast.api.objects import completion, dependencies, kept_pods, readiness
+from holdfast.api.objects import dependencies, readiness, run_states
 from holdfast.api.objects.dependencies import (
     DAEMON_SETS,
     DEPLOYMENTS,
@@ -146,7 +146,7 @@ def _is_rolling_out(resource: str, workload: UnknownObject) -> bool:
 def _has_started(resource: str, target: UnknownObject, lookup: DependencyLookup) -> bool:
     """Return whether a pod has started. During a rollout, only the new revision counts."""
     if resource == DEPLOYMENTS and (
-        completion.has_completed(target) or completion.failure_of(target)
+        run_states.has_completed(target) or run_states.failure_of(target)
     ):
         return True
     pods = [target] if resource == PODS else lookup.pods(target)
@@ -156,7 +156,7 @@ def _has_started(resource: str, target: UnknownObject, lookup: DependencyLookup)
     return any(
         pod.status.phase in ("Running", "Succeeded")
         and not pod.metadata.HasField("deletionTimestamp")
-        and not (kept_pods.is_stopped(pod) or kept_pods.is_kept(pod))  # It is of an earlier start.
+        and not (run_states.is_halted(pod) or run_states.is_kept(pod))  # It is of an earlier start.
         for pod in pods
     )
 

@@ -18,7 +18,7 @@ from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.objects import events, intorstring, owners, readiness, release_marks, rollouts
 from holdfast.api.objects.conditions import set_count
 from holdfast.api.objects.labels import LEAVING
-from holdfast.control.controllers import file_handovers
+from holdfast.control.controllers import docker_replicas
 from holdfast.control.controllers.deployment import progress, revisions, sizes
 from holdfast.control.controllers.ownership import (
     OrphanIndex,
@@ -159,7 +159,7 @@ def _load_rollout(view: ClusterView, deployment: apps.Deployment) -> DeploymentR
     owned.sort(key=revisions.creation_order)
     new = revisions.find_new_set(deployment, owned)
     old_sets = [entry for entry in owned if entry is not new]
-    deployment = file_handovers.in_handover_order(view, deployment, old_sets)
+    deployment = docker_replicas.with_strategy(view, deployment, old_sets)
     spec = deployment.spec
     replicas = spec.replicas
     if spec.strategy.type == "Recreate":

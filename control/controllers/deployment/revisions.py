@@ -17,10 +17,8 @@ from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import (
-    completion,
     configuration,
     dependencies,
-    kept_pods,
     last_good,
     owners,
     release_marks,
@@ -29,6 +27,7 @@ from holdfast.api.objects import (
 )
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.values import names
+from holdfast.control.controllers import docker_replicas
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
@@ -42,8 +41,7 @@ MAXIMUM = "deployment.kubernetes.io/max-replicas"
 OWN = (
     *(LAST_APPLIED, REVISION, HISTORY, DESIRED, MAXIMUM, last_good.RECORD),
     *(rollouts.ACTION, rollouts.CANARY_TRAFFIC, rollouts.RECORD, dependencies.STATUS),
-    *(release_marks.DESCRIBED, completion.MAX_RESTARTS, completion.COMPLETED, completion.FAILED),
-    kept_pods.KEEP_PODS,
+    *(release_marks.DESCRIBED, *docker_replicas.DEPLOYMENT_ANNOTATIONS),
 )
 """The annotations that are not copied from a Deployment to its ReplicaSet."""
 HISTORY_CHARACTERS_MAX = 2000

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import kept_pods, readiness, unreachable
+from holdfast.api.objects import readiness, run_states, unreachable
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.api.objects.rules.endpoints import endpoint_ip
@@ -135,7 +135,7 @@ def from_pod(pod: core.Pod) -> ServiceMember | None:
         _addresses(pod),
         pod.spec.nodeName,
         serving,
-        pod.metadata.HasField("deletionTimestamp") or kept_pods.is_stopped(pod),
+        pod.metadata.HasField("deletionTimestamp") or run_states.is_halted(pod),
         pod.spec.hostname,
         pod.spec.subdomain,
         ports,

@@ -253,7 +253,7 @@ def _end_without_counting(
     entry = view.get(PODS, pod.metadata.namespace, pod.metadata.name)
     assert entry is not None, "the pod came from this view"
     if earlier_runs.must_stay(owner.message, pod):
-        return update_object(entry, earlier_runs.mark_stopped).actions
+        return update_object(entry, lambda copy: earlier_runs.halt(view, copy)).actions
     action = owner.delete_pod(view, pod.metadata.name)
     intent = action.intent._replace(drop_finalizer=pods.TRACKED, expect_revision=entry.revision)
     return [replace(action, intent=intent)]

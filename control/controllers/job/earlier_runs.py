@@ -12,9 +12,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import config_hashes, kept_pods
-from holdfast.api.objects.kept_pods import CONFIG_HASH
+from holdfast.api.objects import config_hashes, run_states
 from holdfast.api.objects.rules.jobs import NAME_LABEL
+from holdfast.api.objects.run_states import CONFIG_HASH
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers import file_handovers
 from holdfast.control.controllers.job.pods import TRACKED
@@ -30,7 +30,7 @@ def successors(view: ClusterView, job: Job, template: PodTemplateSpec) -> list[P
     """Return a template for each pod of the previous run whose files no new pod has asked for."""
     if not (orphans := _orphans(view, job)):
         return []
-    taken, templates = kept_pods.superseded(_own_pods(view, job)), []
+    taken, templates = run_states.superseded(_own_pods(view, job)), []
     unchanged = [each.name for each in config_hashes.services_in(template.spec)]
     for pod in (entry.message for entry in orphans):
         if pod.metadata.uid not in taken and _has_files_for(pod, job):
@@ -43,7 +43,7 @@ def useless(view: ClusterView, job: Job, *, has_ended: bool) -> list[CacheEntry[
     """Return the pods of the previous run whose files have moved, or never will."""
     if job.metadata.HasField("deletionTimestamp") or not (orphans := _orphans(view, job)):
         return []
-    emptied = kept_pods.superseded(filter(kept_pods.has_run, _own_pods(view, job)))
+    emptied = run_states.superseded(filter(run_states.has_run, _own_pods(view, job)))
     return [
         each
         for each in orphans
@@ -58,9 +58,9 @@ def must_stay(job: Job, pod: Pod) -> bool:
     return job.spec.suspend and CONFIG_HASH in pod.metadata.annotations and bool(pod.spec.nodeName)
 
 
-def mark_stopped(pod: Pod) -> None:
+def halt(view: ClusterView, pod: Pod) -> None:
     """Change a pod so that it is stopped, and its Job does not count it."""
-    pod.metadata.annotations[kept_pods.STOP] = "true"
+    file_handovers.apply_event(view, run_states.RunEvent.STOP, pod)
     pod.metadata.finalizers[:] = [each for each in pod.metadata.finalizers if each != TRACKED]
 
 
@@ -71,7 +71,7 @@ def _orphans(view: ClusterView, job: Job) -> list[CacheEntry[Pod]]:
         entry
         for entry in view.list("pods", job.metadata.namespace)
         if not entry.owner and entry.labels.get(NAME_LABEL) == job.metadata.name
-        if kept_pods.is_of_earlier_run(entry.message) and not entry.is_deleting
+        if run_states.is_of_earlier_run(entry.message) and not entry.is_deleting
     ]
 
 
@@ -81,4 +81,4 @@ def _own_pods(view: ClusterView, job: Job) -> list[Pod]:
 
 def _has_files_for(pod: Pod, job: Job) -> bool:
     wanted = job.spec.template.metadata.annotations.get(CONFIG_HASH)
-    return kept_pods.has_run(pod) and pod.metadata.annotations.get(CONFIG_HASH) == wanted
+    return run_states.has_run(pod) and pod.metadata.annotations.get(CONFIG_HASH) == wanted

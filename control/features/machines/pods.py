@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.machines.v1.machines_pb2 import DisruptedWorkload
-from holdfast.api.objects import affinity, eviction, kept_pods, owners, readiness, taints
+from holdfast.api.objects import affinity, eviction, owners, readiness, run_states, taints
 from holdfast.api.objects.pods import mirrors
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.api.objects.storage import claims
 from holdfast.control.cache.indexes import NODE, OWNER
-from holdfast.control.controllers import ended_replicas, file_handovers
+from holdfast.control.controllers import file_handovers
 from holdfast.control.registry.intents import Intent
 from holdfast.system.text.phrases import join_first
 
@@ -73,7 +73,7 @@ def hands_files_on(view: ClusterView, pod: Pod) -> bool:
     if owner is None or owner.kind != "ReplicaSet" or not readiness.pod_active(pod):
         return False
     replica_set = view.get(_RESOURCES[owner.kind], pod.metadata.namespace, owner.name)
-    deployment = replica_set and ended_replicas.deployment_of(view, replica_set.message)
+    deployment = replica_set and file_handovers.deployment_of(view, replica_set.message)
     return deployment is not None and STABLE_HOSTNAMES in deployment.message.metadata.annotations
 
 
@@ -82,7 +82,7 @@ def stop_intent(view: ClusterView, pod: Pod) -> Intent:
     entry = view.get("pods", pod.metadata.namespace, pod.metadata.name)
     assert entry is not None, "the pod comes from this view"
     stopped = entry.copy_message()
-    kept_pods.mark_stopped(stopped)
+    file_handovers.apply_event(view, run_states.RunEvent.STOP, stopped)
     return Intent.update_of(entry, stopped)
 
 

@@ -28,7 +28,7 @@ from holdfast.api.features.machines.disruption import (
 from holdfast.api.features.machines.machines import MachineRequestPhase, RebootPhase
 from holdfast.api.features.storagepool.disruption import stop_obstacle
 from holdfast.api.machines.v1.machines_pb2 import Machine, MachineRequest, RebootSpec
-from holdfast.api.objects import kept_pods, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.api.objects.labels import EXCLUDED_FOR_REBOOT, EXCLUDED_FROM_LOAD_BALANCERS
 from holdfast.api.objects.storage import replicated
 from holdfast.control.features.machines import pods
@@ -206,7 +206,7 @@ class RebootPlanner:
         view, phase, force = self._view, RebootPhase.STOPPING, entry.message.spec.reboot.force
         if not (remaining := self._pods_to_stop(entry.message)):
             return self._step(entry, RebootPhase.REBOOTING, "Requested", "the machine reboots")
-        running = [pod for pod in remaining if not kept_pods.is_stopped(pod)]
+        running = [pod for pod in remaining if not run_states.is_halted(pod)]
         if kept := [pod for pod in running if pods.hands_files_on(view, pod)]:
             if not force and (denial := pods.budget_denial(view, kept, self._now)):
                 return self._step(entry, phase, "DisruptionBudget", denial)

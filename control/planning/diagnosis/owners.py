@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.cells import duration
-from holdfast.api.objects import completion, cron_jobs, readiness, terminations
+from holdfast.api.objects import cron_jobs, readiness, run_states, terminations
 from holdfast.api.objects.rollouts import ROLLED_BACK
 from holdfast.api.values import cron
 from holdfast.control.cache.indexes import OWNER
@@ -144,7 +144,7 @@ def _check_lost_replicas(
 ) -> None:
     """Show the log of a pod that has failed for good, and how to start it again."""
     is_deployment = entry.key.resource == workloads.DEPLOYMENTS
-    if not is_deployment or (failure := completion.failure_of(entry.message)) is None:
+    if not is_deployment or (failure := run_states.failure_of(entry.message)) is None:
         return
     _, namespace, name = entry.key
     since = revisions.last_transition(entry)

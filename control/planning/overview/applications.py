@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import completion, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.api.rpc.v1 import overview_pb2 as wire
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import pods as pod_rule
@@ -120,12 +120,12 @@ def _suspension(entry: CacheEntry) -> str:
 
 
 def _has_completed(entry: CacheEntry) -> bool:
-    return entry.key.resource == workloads.DEPLOYMENTS and completion.has_completed(entry.message)
+    return entry.key.resource == workloads.DEPLOYMENTS and run_states.has_completed(entry.message)
 
 
 def _has_failed(entry: CacheEntry) -> bool:
     is_deployment = entry.key.resource == workloads.DEPLOYMENTS
-    return is_deployment and completion.failure_of(entry.message) is not None
+    return is_deployment and run_states.failure_of(entry.message) is not None
 
 
 def _job_outcome(entry: CacheEntry) -> str:

@@ -4,9 +4,17 @@ import pytest
 
 from holdfast.api.features.dependencies import dependency_states
 from holdfast.api.objects import affinity, dependencies
-from holdfast.api.objects.kept_pods import FILES_FROM, KEEP_PODS, is_stopped
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.replica_settings import RUN_ONCE, STABLE_HOSTNAMES
+from holdfast.api.objects.run_states import (
+    PodRetention,
+    StateLayout,
+    WorkloadRunState,
+    is_halted,
+    pod_state,
+    store,
+    workload_state,
+)
 from holdfast.api.objects.storage import claims
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.dependencies.lookup import CachedNamespace
@@ -32,7 +40,8 @@ async def started(seed, change=None):
 
 
 def stop(copy):
-    copy.spec.replicas, copy.metadata.annotations[KEEP_PODS] = 0, "true"
+    copy.spec.replicas = 0
+    store(copy, WorkloadRunState(pods=PodRetention.KEPT), StateLayout.ONE_KEY)
 
 
 @pytest.fixture(params=range(5))
@@ -46,7 +55,7 @@ async def stopped(running):
     await world.change(DEPLOYMENTS, "web", stop)
     await world.settle(agents=False)
     for pod in world.all("pods"):
-        assert is_stopped(pod)
+        assert is_halted(pod)
         await world.change("pods", pod.metadata.name, lambda c: run(c, "Succeeded"), "status")
     await world.settle()
     assert len(world.all("pods")) == 3
@@ -67,22 +76,22 @@ async def start(world, replicas, image=None):
 
     await world.change(DEPLOYMENTS, "web", change)
     await world.settle(agents=False)
-    assert KEEP_PODS not in world.get(DEPLOYMENTS, "web").metadata.annotations
-    return [pod for pod in world.all("pods") if not is_stopped(pod)]
+    assert workload_state(world.get(DEPLOYMENTS, "web").metadata.annotations) == WorkloadRunState()
+    return [pod for pod in world.all("pods") if not is_halted(pod)]
 
 
 def kept(world):
     return {
         pod.metadata.uid: pod.spec.hostname
         for pod in world.all("pods")
-        if is_stopped(pod) and not pod.metadata.HasField("deletionTimestamp")
+        if is_halted(pod) and not pod.metadata.HasField("deletionTimestamp")
     }
 
 
 async def test_each_new_pod_gets_the_files_of_its_host_name(stopped):
     before = kept(stopped)
     new = await start(stopped, 2)
-    wanted = {pod.metadata.annotations[FILES_FROM]: pod.spec.hostname for pod in new}
+    wanted = {pod_state(pod).files_from: pod.spec.hostname for pod in new}
     assert len(wanted) == 2
     assert kept(stopped) == wanted
     assert wanted.items() <= before.items()
@@ -101,7 +110,7 @@ async def test_the_files_outlast_a_new_pod_that_never_runs(stopped):
         await stopped.delete("pods", pod.metadata.name)
     new = await start(stopped, 3)
     active = (pod for pod in new if not pod.metadata.HasField("deletionTimestamp"))
-    assert {pod.metadata.annotations[FILES_FROM] for pod in active} == {*before}
+    assert {pod_state(pod).files_from for pod in active} == {*before}
 
 
 async def test_a_smaller_scale_keeps_the_first_replica(running):
@@ -113,7 +122,7 @@ async def test_a_smaller_scale_keeps_the_first_replica(running):
 
 async def test_a_changed_service_begins_anew(stopped):
     new = await start(stopped, 1, "web:2")
-    assert [FILES_FROM in pod.metadata.annotations for pod in new] == [False]
+    assert [pod_state(pod).files_from for pod in new] == [""]
     assert not kept(stopped)
 
 
@@ -146,7 +155,7 @@ async def test_a_service_follows_its_volume_to_another_node(node, annotations, i
     metadata = {"name": "data", "namespace": "default"}
     await world.create(claims.CLAIMS, {"metadata": metadata, "spec": claim})
     (new,) = await start(world, 1)
-    assert FILES_FROM in new.metadata.annotations
+    assert pod_state(new).files_from
     assert affinity.matches_node(new.spec, {}, "n2") is not is_tied
 
 
@@ -165,8 +174,8 @@ async def test_after_a_shutdown_the_files_wait_for_a_pod_that_may_run_anywhere(r
     old = running.all("pods")[0].metadata
     await running.change("pods", old.name, terminate, "status")
     await running.settle(agents=False)
-    (new,) = (pod for pod in running.all("pods") if FILES_FROM in pod.metadata.annotations)
-    assert new.metadata.annotations[FILES_FROM] == old.uid
+    (new,) = (pod for pod in running.all("pods") if pod_state(pod).files_from)
+    assert pod_state(new).files_from == old.uid
     assert affinity.matches_node(new.spec, {}, "n2")
 
 

@@ -15,8 +15,8 @@ from holdfast.api.applications.v1.applications_pb2 import ApplicationReleaseSpec
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.features.images import images, oci
 from holdfast.api.objects import application_helpers, applysets, old_releases, stable_addresses
-from holdfast.api.objects.kept_pods import CONFIG_HASH
 from holdfast.api.objects.pods import runtime_options
+from holdfast.api.objects.run_states import CONFIG_HASH
 from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.compiler import compile_application
 from holdfast.applications.controller.migration import leftovers, stored_plans

@@ -9,7 +9,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.features.machines import machines
 from holdfast.api.features.machines.machines import RESOURCE
 from holdfast.api.machines.v1.machines_pb2 import Machine
-from holdfast.api.objects import conditions, kept_pods, readiness
+from holdfast.api.objects import conditions, readiness, run_states
 from holdfast.api.rpc.v1.machine_reports_pb2 import MachineReport
 from holdfast.control.controllers.disruption.controller import DisruptionController
 from holdfast.control.controllers.replicaset import ReplicaSetController
@@ -154,7 +154,7 @@ class Fleet(World):
                 if fitting:
                     bound = core.Pod(spec={"nodeName": min(fitting, key=load.__getitem__)})
                     await self.do(Intent(IntentVerb.UPDATE, *entry.key, bound, "binding"))
-            elif kept_pods.is_stopped(pod) and not readiness.pod_finished(pod):
+            elif run_states.is_halted(pod) and not readiness.pod_finished(pod):
                 await self.do(self.finished(entry))
             elif pod.status.phase == "Pending" and self.starts_pods:
                 await self.do(self.running(entry))

@@ -9,7 +9,7 @@ import pytest
 from holdfast.api.features.machines import machines
 from holdfast.api.features.machines.machines import RESOURCE, WINDOWS
 from holdfast.api.machines.v1.machines_pb2 import Machine
-from holdfast.api.objects import kept_pods, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.api.objects.address_holder import takes_traffic
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.control.cache import CacheUpdate
@@ -135,7 +135,7 @@ async def test_a_compose_service_that_cannot_move_keeps_its_files() -> None:
     await fleet.ask("c1")
     await advance_to(fleet, "c1", "Succeeded")
     running = filter(readiness.pod_active, fleet.all("pods"))
-    assert {each.metadata.annotations.get(kept_pods.FILES_FROM) for each in running} == before
+    assert {run_states.pod_state(each).files_from for each in running} == before
 
 
 async def test_pods_that_no_other_node_accepts_stop_last() -> None:

@@ -16,10 +16,9 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
-from holdfast.api.objects import owners, readiness
+from holdfast.api.objects import owners, readiness, run_states
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.references import selects
-from holdfast.api.objects.release_marks import STOPPED
 from holdfast.api.objects.stalled_requests import STALLED_MS
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.features.gateway.health import gateway_api, ingresses, policies
@@ -311,8 +310,9 @@ def _explain_no_endpoints(context: DiagnosisContext, service: CacheEntry, cause:
     if selector := dict(service.message.spec.selector):
         selected += context.selected_workloads(namespace, selector)
     for entry in selected:
-        is_idle = entry.key.resource == workloads.DEPLOYMENTS and not entry.message.spec.replicas
-        is_stopped = is_idle and STOPPED in entry.message.metadata.annotations
+        is_stopped = entry.key.resource == workloads.DEPLOYMENTS and run_states.is_stopped(
+            entry.message
+        )
         if is_stopped and (owner := application_in(entry.labels)):
             command = f"holdfast app start {entry.key.name} -a {owner[1]} -n {namespace}"
             cause.note("Stopped", f"deployment/{entry.key.name} is stopped", "start it", command)
