@@ -23,8 +23,6 @@ DESCRIBED = "holdfast.dev/described-digest"
 """On an object that a release has written: the digest of its manifest in the release's record."""
 RECREATED_BY = "holdfast.dev/recreated-by"
 """On a pod template: the last release that was asked to replace its pods."""
-STOPPED = "holdfast.dev/stopped"
-"""On a stopped workload: the number of pods that it gets when the application starts."""
 UNFINISHED_PHASES = ("", "Queued", "Resolving", "Releasing", "Watching", "RollingBack")
 NOTICE_S = 3
 """How long after its end a release is taken for the cause of what a controller notices."""

@@ -14,12 +14,12 @@ from functools import cached_property
 from typing import TYPE_CHECKING, TypeVar
 
 from holdfast.api.objects import (
-    completion,
     conditions,
     configuration,
     dependencies,
     readiness,
     rollouts,
+    run_states,
 )
 from holdfast.applications.controller import released_workloads
 from holdfast.applications.controller.released_workloads import ReleasedWorkload
@@ -162,10 +162,10 @@ class WorkloadExamination:
     @cached_property
     def final_exit(self) -> str:
         """The failure of a pod that is not restarted. It is not counted during its release."""
-        if self.workload.is_job or completion.max_restarts(self.workload.entry.message) is None:
+        if self.workload.is_job or run_states.max_restarts(self.workload.entry.message) is None:
             return ""
-        for pod in filter(completion.is_uncounted, (each.message for each in self.workload.pods)):
-            if failed := completion.failed_container(pod):
+        for pod in filter(run_states.is_uncounted, (each.message for each in self.workload.pods)):
+            if failed := run_states.failed_container(pod):
                 code = failed.state.terminated.exitCode
                 return workloads.describe_final_exit(pod.metadata.name, failed.name, code)
         return ""

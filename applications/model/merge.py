@@ -16,6 +16,7 @@ from collections.abc import Callable, Container, Hashable, Sequence
 from typing import Any, NamedTuple
 
 from holdfast.api import kinds
+from holdfast.api.objects import run_states
 from holdfast.api.patches.schema import PatchSchema, child_path, schema_of
 
 Tree = dict[str, Any]
@@ -58,6 +59,19 @@ def merge(base: Tree, wanted: Tree, live: Tree, forced: Container[str] = ()) -> 
     return MergeResult(merger.value("", "", base, wanted, live, schema), merger.conflicts)
 
 
+def _with_run_state(merged: Tree, base: Tree, wanted: Tree, live: Tree) -> Tree:
+    """Return merged annotations in which the run state is merged field by field.
+
+    A stop then survives the change of another field. The sides may have different layouts, because
+    a release's record can be older than an upgrade.
+    """
+    old, new, current = map(run_states.workload_state, (base, wanted, live))
+    marks = {key: live.get(key) for key in run_states.WORKLOAD_KEYS}
+    if (state := current.merged(old, new)) != current:
+        marks = state.annotations(run_states.StateLayout.ONE_KEY)
+    return {key: value for key, value in (merged | marks).items() if value is not None}
+
+
 class _Merger:
     """Merges one object. None stands for an absent value."""
 
@@ -97,6 +111,8 @@ class _Merger:
                 value := self.value(child_path(path, key), key, *sides, schema.of(key))
             ) is not None:
                 merged[key] = value
+        if path == "metadata.annotations" and run_states.RUN_STATE in {*base, *wanted, *live}:
+            return _with_run_state(merged, base, wanted, live)
         if schema.message is None:
             return merged
         for fields in _ALTERNATIVES:

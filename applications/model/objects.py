@@ -15,9 +15,9 @@ from holdfast.api import codec, kinds
 from holdfast.api.core.v1.core_pb2 import PodTemplateSpec
 from holdfast.api.kinds.table import declarations
 from holdfast.api.messages import copy_of
-from holdfast.api.objects.kept_pods import CONFIG_HASH
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.release_marks import DESCRIBED, RECREATED_BY, RELEASE
+from holdfast.api.objects.run_states import CONFIG_HASH
 from holdfast.applications.model import records
 from holdfast.applications.model.names import API_VERSIONS, WORKLOADS, ObjectName
 from holdfast.applications.model.records import ObjectChange

@@ -14,11 +14,11 @@ from collections.abc import Sequence
 from holdfast.api.core.v1.core_pb2 import Container, PodTemplateSpec
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
-from holdfast.api.objects import application_helpers, completion
+from holdfast.api.objects import application_helpers, run_states
 from holdfast.api.objects.first_request import FIRST_REQUEST
-from holdfast.api.objects.kept_pods import CONFIG_HASH
 from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.replica_settings import RUN_ONCE
+from holdfast.api.objects.run_states import CONFIG_HASH
 from holdfast.applications.model import names
 from holdfast.applications.model.service_workloads import ServiceWorkload, template_of
 
@@ -77,7 +77,7 @@ def _copy_metadata(source: ObjectMeta, target: ObjectMeta) -> None:
         elif not key.startswith(names.ALIAS_LABEL_PREFIX):
             target.labels[key] = value
     for key, value in source.annotations.items():
-        if key not in (FIRST_REQUEST, completion.MAY_COMPLETE, RUN_ONCE, CONFIG_HASH):
+        if key not in (FIRST_REQUEST, run_states.MAY_COMPLETE, RUN_ONCE, CONFIG_HASH):
             target.annotations[key] = value
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import completion, kept_pods, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.applications.model import names, shared_pods
 from holdfast.applications.model.reports import DockerState
 from holdfast.system.structures import multimaps
@@ -85,7 +85,7 @@ def containers_in(
 
 def without_superseded(pods: Iterable[Pod]) -> list[Pod]:
     """Leave out the stopped pods whose containers have started again, in other pods."""
-    superseded = kept_pods.superseded(listed := [*pods])
+    superseded = run_states.superseded(listed := [*pods])
     return [pod for pod in listed if pod.metadata.uid not in superseded]
 
 
@@ -125,7 +125,7 @@ def _replicas(
 
 
 def _is_one_off(pod: Pod) -> bool:
-    is_bare = not (pod.metadata.ownerReferences or kept_pods.is_of_earlier_run(pod))
+    is_bare = not (pod.metadata.ownerReferences or run_states.is_of_earlier_run(pod))
     return is_bare or names.ONE_OFF_ANNOTATION in pod.metadata.annotations
 
 
@@ -146,7 +146,7 @@ def _is_replaced(pod: Pod, newest_s: int) -> bool:
 
 
 def _seniority(pod: Pod) -> tuple[bool | int | str, ...]:
-    return pod.metadata.HasField("deletionTimestamp"), *kept_pods.seniority(pod)
+    return pod.metadata.HasField("deletionTimestamp"), *run_states.seniority(pod)
 
 
 def _state_of(pod: Pod) -> DockerState:
@@ -156,20 +156,17 @@ def _state_of(pod: Pod) -> DockerState:
     if status is None or not (status.state.HasField("terminated") or status.restartCount):
         has_run = status is not None and status.lastState.HasField("terminated")
         return DockerState.RESTARTING if has_run else DockerState.CREATED
-    is_over = not readiness.pod_active(pod) or kept_pods.is_stopped(pod)
+    is_over = not readiness.pod_active(pod) or run_states.is_halted(pod)
     return DockerState.EXITED if is_over else DockerState.RESTARTING
 
 
 def without_pods(service: DeployedService) -> tuple[int, DockerState]:
     """Return how many containers a service has even if it has no pods, and their state."""
-    from holdfast.applications.model import stops
-
     message = service.workload.message
     is_idle = not message.spec.replicas if service.is_lasting else message.spec.suspend
     if not is_idle or service.workload.kind == "CronJob":
         return 0, DockerState.CREATED
-    remembered = message.metadata.annotations.get(stops.STOPPED, "")
-    count = int(remembered) if remembered.isdecimal() else 0
-    count = count or int(service.is_lasting and completion.has_completed(message))
-    has_run = stops.NEVER_STARTED not in message.metadata.annotations
+    state = run_states.workload_state(message.metadata.annotations)
+    count = state.replicas or int(service.is_lasting and run_states.has_completed(message))
+    has_run = state.demand is not run_states.RunDemand.CREATED
     return min(count, REPLICAS_SHOWN_MAX), DockerState.EXITED if has_run else DockerState.CREATED

@@ -11,6 +11,7 @@ to wait before them. Every function raises ApiError.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,7 +20,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.objects import completion, grace_periods, kept_pods, readiness
+from holdfast.api.objects import grace_periods, readiness, run_states
 from holdfast.api.objects.labels import RESTARTED_AT
 from holdfast.applications.model import (
     descriptions,
@@ -110,6 +111,15 @@ class _Deployed(NamedTuple):
     """The workloads."""
     observer: LifecycleObserver | None
     options: LifecycleOptions
+    layout: run_states.StateLayout
+
+    def started(self, key: ObjectName, replicas: int) -> Tree:
+        """Return a workload as it is after a start with this number of pods."""
+        return stops.started(self.trees[key], replicas, self.layout)
+
+    def stopped(self, key: ObjectName, replicas: int) -> Tree:
+        """Return a workload as it is after a stop, which remembers this number of pods."""
+        return stops.stopped(self.trees[key], replicas, self.layout)
 
     def report(
         self,
@@ -139,7 +149,7 @@ class _Deployed(NamedTuple):
 
     def has_finished(self, service: DeployedService) -> bool:
         """Return whether all pods of a service have ended by themselves, with success."""
-        return service.is_lasting and completion.has_completed(service.workload.message)
+        return service.is_lasting and run_states.has_completed(service.workload.message)
 
     def usual_replicas(self, service: DeployedService) -> int:
         """Return the pods that a service has, or gets when the whole application starts."""
@@ -187,7 +197,7 @@ async def restart(
     replaced = [each for each in chosen if each.is_lasting and each not in idle]
     counts = {each.key: deployed.replicas_on_start(each) for each in chosen}
     _check_files_are_saved(deployed, replaced)
-    started = {each.key: stops.started(deployed.trees[each.key], counts[each.key]) for each in idle}
+    started = {each.key: deployed.started(each.key, counts[each.key]) for each in idle}
     _check_dependencies(deployed, replaced, {**deployed.trees, **started})
     await _wait_for_previous_writers(deployed, idle)
     now = datetime.now(UTC)
@@ -215,7 +225,7 @@ def _replacement_patch(deployed: _Deployed, service: DeployedService, now: datet
     from holdfast.api.rollout import history
 
     discards_files = deployed.application.is_site or deployed.options.discards_files
-    mark = RESTARTED_AT if discards_files else kept_pods.RESTARTED_AT
+    mark = RESTARTED_AT if discards_files else run_states.RESTARTED_AT
     patch = history.restart_patch(service.workload.message, now, mark)
     if sole_writers.must_not_overlap(deployed.spec, service.key, deployed.trees):
         patch["spec"]["strategy"] = {"type": "Recreate", "rollingUpdate": None}
@@ -332,8 +342,8 @@ async def scale(
     _check_files_are_saved(deployed, stopping)
     await _check_no_autoscaler(application, running)
     after = dict(deployed.trees)
-    after |= {each.key: stops.stopped(after[each.key], 0) for each in stopping}
-    after |= {each.key: stops.started(after[each.key], counts[each.key]) for each in running}
+    after |= {each.key: deployed.stopped(each.key, 0) for each in stopping}
+    after |= {each.key: deployed.started(each.key, counts[each.key]) for each in running}
     growing = [each for each in running if counts[each.key] > each.workload.message.spec.replicas]
     _check_dependencies(deployed, growing, after)
     for key in dict.fromkeys(each.key for each in growing):  # A refusal must change nothing.
@@ -389,12 +399,13 @@ async def _load(
     if busy is not None:
         advice = f"holdfast app releases {application.flags}"
         raise ApiError(Reason.CONFLICT, f"release {busy.status.number} has not finished: {advice}")
-    spec, live = (
-        (await application.running()).status.spec,
-        await application.objects(names.WORKLOADS),
+    spec = (await application.running()).status.spec
+    live, cluster = await asyncio.gather(
+        application.objects(names.WORKLOADS), application.client.status()
     )
     deployed = services.services_in(application, live)
-    return _Deployed(application, spec, deployed, objects.trees_of(live), observer, options)
+    layout = run_states.workload_layout(cluster.format)
+    return _Deployed(application, spec, deployed, objects.trees_of(live), observer, options, layout)
 
 
 def _is_in_the_way(release: ApplicationRelease, *, only_stops: bool) -> bool:
@@ -456,7 +467,7 @@ def _with_dependencies(
         or (
             each.key in keys
             and stops.is_idle(deployed.trees[each.key])
-            and not completion.has_completed(each.workload.message)
+            and not run_states.has_completed(each.workload.message)
         )
     ]
 
@@ -535,9 +546,10 @@ async def _stop(
         deployed.report(LifecycleEvent.STOPPING, group, counts)
         await set_grace_period(application, group, deployed.options.grace_s)
         for key, service in {each.key: each for each in group}.items():
-            stopped_tree = stops.stopped(deployed.trees[key], counts[key])
-            keeps_pods = keeps_files and service.is_lasting
-            await _write(application, key, stopped_tree, keeps_pods=keeps_pods)
+            tree = deployed.stopped(key, counts[key])
+            if keeps_files and service.is_lasting:
+                tree = stops.after(tree, run_states.RunEvent.KEEP_PODS, deployed.layout)
+            await _write(application, key, tree)
             if key[0] == "CronJob":
                 await _end_runs(application, service)
         if deployed.observer is not None:
@@ -553,14 +565,14 @@ async def _start(
     deployed: _Deployed, chosen: Sequence[DeployedService], counts: Mapping[ObjectName, int]
 ) -> None:
     """Give services `counts` pods, each after those that it depends on."""
-    application, trees = deployed.application, deployed.trees
+    application = deployed.application
     idle = [each for each in chosen if each.is_idle]
     await _wait_for_previous_writers(deployed, idle)
     for group in reversed(deployed.in_stop_order(chosen)):
         deployed.report(LifecycleEvent.STARTING, group, counts)
         for key, service in {each.key: each for each in group}.items():
             if key[0] != "Job":
-                await _write(application, key, stops.started(trees[key], counts[key]))
+                await _write(application, key, deployed.started(key, counts[key]))
             elif service in idle:
                 await _run_again(deployed, service)
         if deployed.observer is not None:
@@ -589,17 +601,17 @@ async def _run_again(deployed: _Deployed, service: DeployedService) -> None:
 
     application, metadata = deployed.application, service.workload.message.metadata
     client, namespace = application.client, application.namespace
-    job = objects.message_of(stops.started(deployed.trees[service.key], 1))
+    job = objects.message_of(deployed.started(service.key, 1))
     job.spec.ClearField("selector")  # It has the UID of the earlier Job.
     for label in ("controller-uid", "batch.kubernetes.io/controller-uid"):
         job.spec.template.metadata.labels.pop(label, None)
     with tolerating(Reason.ALREADY_EXISTS):  # A Job that is refused must not cost the earlier one.
         await client.create("jobs.batch", job, namespace, dry_run=True)
     if not service.is_idle:
-        await _write(application, service.key, stops.stopped(deployed.trees[service.key], 1))
+        await _write(application, service.key, deployed.stopped(service.key, 1))
     if unstopped := await _wait_for_no_pods(deployed, [service]):
         raise _still_stopping(application, unstopped)
-    keeps_files = kept_pods.CONFIG_HASH in job.spec.template.metadata.annotations
+    keeps_files = run_states.CONFIG_HASH in job.spec.template.metadata.annotations
     propagation = "Orphan" if keeps_files else "Background"
     await client.delete(
         "jobs.batch", metadata.name, namespace, uid=metadata.uid, propagation=propagation
@@ -643,19 +655,10 @@ def _still_stopping(application: ApplicationClient, unstopped: Sequence[str]) ->
 
 
 async def _write(
-    application: ApplicationClient,
-    key: ObjectName,
-    workload: Tree,
-    *,
-    keeps_pods: bool = False,
-    dry_run: bool = False,
+    application: ApplicationClient, key: ObjectName, workload: Tree, *, dry_run: bool = False
 ) -> None:
     """Write the fields of a workload that `stops` changes."""
-    field = "replicas" if key[0] == "Deployment" else "suspend"
-    marks = {name: objects.annotations_of(workload).get(name) for name in stops.MARKS}
-    marks |= {kept_pods.KEEP_PODS: "true"} if keeps_pods else {}
-    patch = {"metadata": {"annotations": marks}, "spec": {field: workload["spec"][field]}}
-    await _patch(application, key, patch, dry_run=dry_run)
+    await _patch(application, key, stops.patch_of(workload), dry_run=dry_run)
 
 
 async def _patch(

@@ -19,31 +19,25 @@ from holdfast.api.bulk import claim_users
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.gateway.gateway import ISSUER_ANNOTATION
 from holdfast.api.features.images import images
-from holdfast.api.objects import readiness
-from holdfast.api.objects.kept_pods import KEEP_PODS
+from holdfast.api.objects import readiness, run_states
 from holdfast.api.values import names as name_rules
-from holdfast.applications.model import inventory, names, records
+from holdfast.applications.model import inventory, names, objects, records, stops
 from holdfast.applications.model.inventory import ApplicationObject
 from holdfast.applications.model.kinds import APPLICATIONS, RELEASES
 from holdfast.applications.model.names import CLAIM, ObjectName
 from holdfast.applications.model.service_workloads import has_ended
-from holdfast.applications.model.stops import STOPPED
 from holdfast.applications.operations.client import ApplicationClient, follow_list
 from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
+    from holdfast.applications.model.merge import Tree
 
 STOP_MARGIN_S = 60.0
 """How long to wait for pods to stop, in addition to their grace period."""
 DELETIONS_MAX = 32
 """The most objects without pods that are deleted at once."""
-_STOPS = {
-    "Deployment": {"metadata": {"annotations": {KEEP_PODS: "true"}}, "spec": {"replicas": 0}},
-    "Job": {"metadata": {"annotations": {STOPPED: "1"}}, "spec": {"suspend": True}},
-}
-"""The merge patch that stops each kind of workload."""
 
 
 class RemovalProgress(Protocol):
@@ -148,18 +142,29 @@ async def stop(
     """
     remover, client = _Remover(application, progress), application.client
     await remover.end_releases()
+    layout = run_states.workload_layout((await client.status()).format)
     live = inventory.listed(await application.objects(names.WORKLOADS))
     for group in inventory.stop_order([item for item in live if item.service in services]):
         for item in group:
             if item.kind == "CronJob":
                 await remover.delete(item)
             elif item.kind == "Deployment" or not has_ended(item.message):
-                resource, patch = records.resource_of(item.kind), orjson.dumps(_STOPS[item.kind])
+                resource = records.resource_of(item.kind)
+                patch = orjson.dumps(_stop_patch(item, layout))
                 with tolerating(Reason.NOT_FOUND):
                     await client.patch(resource, item.name, application.namespace, "merge", patch)
         if in_order:
             await remover.wait_for_stop(group, "stopped")
     return remover.unstopped
+
+
+def _stop_patch(workload: ApplicationObject, layout: run_states.StateLayout) -> Tree:
+    """Return the patch that ends a workload's pods and keeps them, until the next release."""
+    tree = objects.tree_of(workload.message)
+    if workload.kind == "Job":
+        return stops.patch_of(stops.stopped(tree, 1, layout))
+    kept = stops.after(tree, run_states.RunEvent.KEEP_PODS, layout)
+    return stops.patch_of(objects.scaled(kept, 0))
 
 
 async def anonymous_volumes(

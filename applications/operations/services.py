@@ -10,8 +10,8 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import conditions, owners, readiness
-from holdfast.applications.model import inventory, names, shared_pods, stops
+from holdfast.api.objects import conditions, owners, readiness, run_states
+from holdfast.applications.model import inventory, names, shared_pods
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -68,8 +68,8 @@ class DeployedService(NamedTuple):
     @property
     def is_dormant(self) -> bool:
         """Whether its workload exists only so that `compose run` can make pods of it."""
-        marks = self.workload.message.metadata.annotations
-        return self.is_idle and stops.NEVER_STARTED in marks and marks.get(stops.STOPPED) == "0"
+        state = run_states.workload_state(self.workload.message.metadata.annotations)
+        return self.is_idle and state.demand is run_states.RunDemand.CREATED and not state.replicas
 
     @property
     def needs(self) -> dict[str, dependencies.AwaitedState]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.client import volume_usage
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.objects import completion, conditions, readiness
+from holdfast.api.objects import conditions, readiness, run_states
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1.planning_pb2 import WhyReply, WhyRequest
 from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage
@@ -150,7 +150,7 @@ def _state_of(
             return ServiceState.STOPPED
         state = ServiceState.RUNNING if pods else ServiceState.SCHEDULED
     elif not (replicas := message.spec.replicas):
-        if completion.has_completed(message):
+        if run_states.has_completed(message):
             return ServiceState.COMPLETED
         return ServiceState.STOPPING if pods else ServiceState.STOPPED
     else:

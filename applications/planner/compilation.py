@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import completion, rollouts
+from holdfast.api.objects import rollouts, run_states
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.pods import runtime_options, sysctls
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
@@ -237,7 +237,7 @@ def _with_policy(
     new = compiled.get((tree["kind"], tree["metadata"]["name"]))
     if new is None or tree["kind"] != "Deployment":
         return recorded
-    keys = (completion.MAX_RESTARTS, *(_POLICY if recorded.service in selected else ()))
+    keys = (run_states.MAX_RESTARTS, *(_POLICY if recorded.service in selected else ()))
     annotations = objects.annotations_of(new.tree)
     policy = {key: annotations.get(key) for key in keys}
     return recorded._replace(tree=objects.annotated(tree, policy))

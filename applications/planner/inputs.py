@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
+from holdfast.api.objects import run_states
 from holdfast.applications.model.names import WORKLOADS
 from holdfast.applications.planner import first_releases
 
@@ -54,6 +55,11 @@ class PlanInputs:
     def bases(self) -> Mapping[ObjectName, RecordedObject]:
         """The objects as the previous release has described them."""
         return self.basis.previous.objects if self.basis.previous else {}
+
+    @property
+    def state_layout(self) -> run_states.StateLayout:
+        """How run states are written, both into the objects and into the release's record."""
+        return run_states.StateLayout.OLD_KEYS
 
     @property
     def flags(self) -> str:

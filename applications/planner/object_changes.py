@@ -45,7 +45,7 @@ def find(inputs: PlanInputs, described: RecordedObjects) -> WantedChanges:
     """Return what makes the live objects follow the described ones. Raises ApiError."""
     wanted, warnings = _writes(inputs, described)
     if not inputs.policy.restores_data:
-        wanted |= failures.repaired(wanted)
+        wanted |= failures.repaired(wanted, inputs.state_layout)
     wanted |= _deletions(inputs, wanted)
     if stored := _change_of_stored_variables(inputs):
         wanted[stored.key] = stored

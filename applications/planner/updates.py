@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.objects.release_marks import DESCRIBED, RECREATED_BY
+from holdfast.api.objects.run_states import RunEvent
 from holdfast.applications.model import changes, descriptions, objects, stops
 from holdfast.applications.model.changes import DescribedObject
 from holdfast.applications.model.merge import AllFields
@@ -52,21 +53,24 @@ def _merge_with_stop(
 ) -> UpdatedObject:
     """Merge into a stopped workload as if it ran, and then apply the service's start policy."""
     live, policy = inputs.live.get(key), inputs.policy.of(described.service)
+    layout = inputs.state_layout
     count = None if key[0] == "Job" else stops.remembered(live)
     running = live
     if live is not None and count is not None:
-        running = stops.started(live, count or described.tree["spec"].get("replicas", 1))
+        running = stops.with_pods(live, count or described.tree["spec"].get("replicas", 1))
     after, warnings = _merge(inputs, key, described, running)
     if key[0] in WORKLOADS and policy.start in (StartPolicy.CREATED, StartPolicy.DORMANT):
         is_dormant = policy.start is StartPolicy.DORMANT
-        return UpdatedObject(stops.unstarted(after, live, is_dormant=is_dormant), warnings)
-    if live is None or count is None or policy.start is StartPolicy.ALWAYS:
+        return UpdatedObject(stops.unstarted(after, live, layout, is_dormant=is_dormant), warnings)
+    if count is None:
         return UpdatedObject(after, warnings)
+    if policy.start is StartPolicy.ALWAYS:
+        return UpdatedObject(stops.after(after, RunEvent.START, layout), warnings)
     if policy.is_selected:
         name = descriptions.service_of(inputs.spec, described.service).process or described.service
         warnings = [*warnings, f"{name} stays stopped: holdfast app start {name} {inputs.flags}"]
     replicas = count and after["spec"].get("replicas", 1)
-    return UpdatedObject(stops.stopped_again(after, live, replicas), warnings)
+    return UpdatedObject(stops.stopped(after, replicas, layout), warnings)
 
 
 def _merge(
@@ -99,7 +103,7 @@ def _merge_restated(
     """Merge an object that the request itself describes, and report the edits that conflict."""
     release, policy = inputs.policy, inputs.policy.of(service)
     if live is not None and failures.lost_replicas(live):
-        live = failures.revived(live)
+        live = failures.revived(live, inputs.state_layout)
     is_deployment = key[0] == "Deployment"
     sets_replicas = is_deployment and live is not None and _sets_replicas(policy.replicas, live)
     forced = ("image", "replicas") if sets_replicas else ("image",)

@@ -2,10 +2,9 @@
 
 import pytest
 
-from holdfast.api.objects import kept_pods, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.api.objects.application_labels import SERVICE_LABEL
-from holdfast.api.objects.kept_pods import CHANGED_CONTAINERS, FILES_FROM
-from holdfast.applications.model.stops import STOPPED
+from tests.support.objects import mark_stopped
 from tests.support.releases import Shop, describe
 
 SERVER = {"image": "app:1", "restart": "always", "configs": ["settings"]}
@@ -40,7 +39,7 @@ async def replace(shop, before, after, **options):
 
 
 def source_of(pod):
-    return pod.metadata.annotations.get(FILES_FROM)
+    return run_states.pod_state(pod).files_from or None
 
 
 @pytest.mark.parametrize(
@@ -114,7 +113,7 @@ async def test_only_the_changed_service_of_a_shared_pod_begins_anew(shop):
     after = project(web=SERVER, guest=GUEST | {"command": "other"})
     old, (new,) = await replace(shop, before, after, unwatched=True)
     assert source_of(new) == old.metadata.uid
-    assert new.metadata.annotations[CHANGED_CONTAINERS] == "guest"
+    assert run_states.pod_state(new).changed == "guest"
 
 
 async def test_a_rollback_takes_the_files_back(shop):
@@ -130,7 +129,7 @@ async def start_task(shop, color, **options):
     task = {"image": "app:1", "environment": {"COLOR": color}, "deploy": {"mode": "replicated-job"}}
     await shop.deploy(project(web=task), unwatched=True, **options)
     await shop.finish()
-    (pod,) = (each for each in pods_of(shop) if not kept_pods.is_of_earlier_run(each))
+    (pod,) = (each for each in pods_of(shop) if not run_states.is_of_earlier_run(each))
     return pod
 
 
@@ -155,7 +154,8 @@ async def test_a_job_has_the_files_of_its_last_run_until_it_changes(shop):
 
 async def test_a_job_that_was_stopped_has_its_files_again(shop):
     def stop(job):
-        job.spec.suspend, job.metadata.annotations[STOPPED] = True, "1"
+        job.spec.suspend = True
+        mark_stopped(job)
 
     first = await start_task(shop, "red")
     await shop.world.change("jobs.batch", "web", stop)

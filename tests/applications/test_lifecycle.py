@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import readiness
-from holdfast.api.objects.kept_pods import FILES_FROM
+from holdfast.api.objects.run_states import pod_state
 from holdfast.applications.operations import lifecycle, stand_ins, status
 from holdfast.applications.operations import services as deployed
 from holdfast.applications.operations.lifecycle import LifecycleOptions
@@ -112,7 +112,7 @@ async def test_a_volume_never_has_two_writers(strategy: str) -> None:
     await lifecycle.restart(application, ["db"])
     await shop.world.settle(check=check)
     (new,) = filter(readiness.pod_active, shop.pods("db"))
-    assert new.metadata.annotations.get(FILES_FROM) == old.metadata.uid
+    assert pod_state(new).files_from == old.metadata.uid
     with pytest.raises(ApiError, match="a second pod of db would write to the volume shop-data"):
         await lifecycle.scale(application, {"db": 2})
 
@@ -169,7 +169,7 @@ async def test_a_service_has_its_files_again_after_a_stop() -> None:
     await lifecycle.start(application)
     await shop.world.settle()
     (new,) = filter(readiness.pod_active, shop.pods("worker"))
-    assert new.metadata.annotations.get(FILES_FROM) == old.metadata.uid
+    assert pod_state(new).files_from == old.metadata.uid
 
 
 @pytest.mark.parametrize("wanted", [[], ["migrate"]])
@@ -216,4 +216,4 @@ async def test_a_restart_that_discards_files_hands_none_on() -> None:
     await lifecycle.restart(application, ["db"], options=LifecycleOptions(discards_files=True))
     await shop.world.settle()
     (new,) = filter(readiness.pod_active, shop.pods("db"))
-    assert new.metadata.uid != old.metadata.uid and FILES_FROM not in new.metadata.annotations
+    assert new.metadata.uid != old.metadata.uid and not pod_state(new).files_from

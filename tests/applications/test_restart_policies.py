@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.api.objects import completion, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.applications.compose import loader
 from holdfast.applications.compose.description import DescribeOptions, describe_project
 from tests.applications.watched import DATA, WatchedShop, service
@@ -70,11 +70,11 @@ async def test_up_and_deploy_change_the_policy_of_running_pods():
     assert len(pods) == 2 and shop.pod("db").spec.hostname == "db-1"
     await shop.deploy(described)
     assert (await shop.finish()).phase == "Succeeded"
-    assert {pod.metadata.uid: completion.max_restarts(pod) for pod in shop.pods()} == dict.fromkeys(
+    assert {pod.metadata.uid: run_states.max_restarts(pod) for pod in shop.pods()} == dict.fromkeys(
         pods
     )
     await up(shop, described)
-    assert {pod.metadata.uid: completion.max_restarts(pod) for pod in shop.pods()} == dict.fromkeys(
+    assert {pod.metadata.uid: run_states.max_restarts(pod) for pod in shop.pods()} == dict.fromkeys(
         pods, 0
     )
 

@@ -9,8 +9,10 @@ from typing import Any
 from holdfast.api import codec, kinds, selectors
 from holdfast.api.errors import ApiError, not_found
 from holdfast.api.patches.merge import merge_patch
+from holdfast.api.rpc.v1.cluster_pb2 import ClusterStatusReply
 from holdfast.applications.operations import client
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.store import formats
 from tests.support.releases import NAME, Shop
 from tests.support.world import ADMIN, World
 
@@ -52,6 +54,9 @@ class WorldClient:
         if isinstance(result, ApiError):
             raise result
         return await self.get(resource, name)
+
+    async def status(self) -> ClusterStatusReply:
+        return ClusterStatusReply(format=formats.in_view(self._world.cache))
 
     async def delete(self, resource: str, name: str, _namespace: str, **options: Any) -> None:
         await self._world.delete(resource, name, **options)

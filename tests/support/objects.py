@@ -10,6 +10,7 @@ import json
 from typing import Any
 
 from holdfast.api import codec
+from holdfast.api.objects import run_states
 
 Manifest = dict[str, Any]
 
@@ -17,6 +18,12 @@ DEMO_IMAGE = "localhost/holdfast-demo:1"
 """The image that every real node has. It has a shell, and serves HTTP on port 8080."""
 DEMO_PROBE = {"tcpSocket": {"port": 8080}, "periodSeconds": 1}
 """A readiness probe for the server of `DEMO_IMAGE`."""
+
+
+def mark_stopped(workload: Any) -> None:
+    """Give a workload's message the run state of a service that was stopped with one pod."""
+    state = run_states.WorkloadRunState(run_states.RunDemand.STOPPED, replicas=1)
+    run_states.store(workload, state, run_states.StateLayout.ONE_KEY)
 
 
 def decoded(message_class: Any, tree: Manifest) -> Any:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from holdfast.api.objects.kept_pods import is_stopped
+from holdfast.api.objects.run_states import is_halted
 from holdfast.applications.model.reports import DockerState
 from holdfast.applications.operations.containers import ProjectContainer
 
@@ -32,7 +32,7 @@ def between(before: ProjectContainer | None, after: ProjectContainer) -> Iterato
     yield from (event for key, event in _runs(after).items() if key not in earlier)
     was_ready, is_ready = (bool(c and c.status and c.status.ready) for c in (before, after))
     is_checked = after.spec.HasField("readinessProbe") and after.state is DockerState.RUNNING
-    is_stopping = after.pod.metadata.HasField("deletionTimestamp") or is_stopped(after.pod)
+    is_stopping = after.pod.metadata.HasField("deletionTimestamp") or is_halted(after.pod)
     if is_checked and was_ready != is_ready and not is_stopping:
         yield ContainerEvent(f"health_status: {'healthy' if is_ready else 'unhealthy'}")
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects import kept_pods, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.applications.commands.app.lifecycle import LifecycleProgress
 from holdfast.applications.commands.images import progress
 from holdfast.applications.model import objects, stops
@@ -57,7 +57,7 @@ class ContainerProgress(LifecycleProgress):
             word = _KILL_WORDS[event] if self.kills else event
             self._print(service, word, range(1, (replicas or len(active)) + 1))
         elif event in (LifecycleEvent.STARTING, LifecycleEvent.RESTARTING):
-            running = [pod for pod in active if not kept_pods.is_stopped(pod)]
+            running = [pod for pod in active if not run_states.is_halted(pod)]
             staying = running if event is LifecycleEvent.STARTING else []
             numbers = range(len(staying) + 1, replicas + 1)
             earlier = {pod.metadata.uid for pod in pods if pod not in staying}

@@ -12,14 +12,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import (
-    application_helpers,
-    completion,
-    conditions,
-    kept_pods,
-    owners,
-    readiness,
-)
+from holdfast.api.objects import application_helpers, conditions, owners, readiness, run_states
 from holdfast.applications.model import inventory, names, shared_pods
 from holdfast.applications.model.reports import DockerHealth, DockerState
 from holdfast.applications.operations import containers, pod_states
@@ -189,7 +182,7 @@ class ExitTracker:
             uid, (count, code, finished_s) = pod.metadata.uid, _last_exit(pod)
             if uid in self._followed and count > self._counts.get(uid, 0):
                 self._counts[uid] = count
-                is_over = not readiness.pod_active(pod) or kept_pods.is_stopped(pod)
+                is_over = not readiness.pod_active(pod) or run_states.is_halted(pod)
                 ended = ServiceExit(self._followed[uid], pod.metadata.name, code, not is_over)
                 found.append((finished_s, ended))
         return [ended for _, ended in sorted(found, key=lambda each: each[0])]
@@ -228,8 +221,8 @@ def _current_pods(snapshot: ProjectSnapshot, service: DeployedService) -> list[P
         pod
         for pod in _pods_of(snapshot, service)
         if (owner := owners.controller_of(pod.metadata)) and owner.uid in uids
-        if readiness.pod_active(pod) or completion.has_ended(pod)
-        if not (pod.metadata.HasField("deletionTimestamp") or kept_pods.is_stopped(pod))
+        if readiness.pod_active(pod) or run_states.has_ended(pod)
+        if not (pod.metadata.HasField("deletionTimestamp") or run_states.is_halted(pod))
     ]
 
 

@@ -16,7 +16,7 @@ import click
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.objects import completion
+from holdfast.api.objects import run_states
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 from holdfast.applications.commands.releases import data_offers, release_display, release_text
 from holdfast.applications.commands.releases.release_display import (
@@ -315,7 +315,7 @@ class ReleaseFollower:
             self._stopped = {
                 key
                 for key, each in found.items()
-                if not (each.spec.replicas or completion.has_completed(each))
+                if not (each.spec.replicas or run_states.has_completed(each))
             }
 
     async def _end(self, step: ReleaseStep) -> None:

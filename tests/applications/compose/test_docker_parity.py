@@ -4,7 +4,7 @@ import pytest
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
-from holdfast.api.objects import dns_service, kept_pods
+from holdfast.api.objects import dns_service, run_states
 from holdfast.api.objects.field_errors import FieldErrors
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.pods import runtime_options
@@ -158,7 +158,8 @@ def test_a_pod_that_is_told_to_stop_is_drained_and_succeeds_whatever_its_exit_co
     driver = PodDriver(pod())
     driver.run()
     told = pod()
-    told.metadata.annotations[kept_pods.STOP] = "true"
+    halted = run_states.PodRunState(run_states.PodRun.HALTED)
+    run_states.store(told, halted, run_states.StateLayout.ONE_KEY)
     issued = driver.machine.handle(events.PodChanged(told), driver.now)
     assert [type(each) for each in issued] == [instructions.LeaveServices]
     issued = driver.machine.handle(events.ServicesLeft(), driver.now)

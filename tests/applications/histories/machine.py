@@ -16,7 +16,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
 from holdfast.api.images.v1.images_pb2 import StoredImage
-from holdfast.api.objects import kept_pods, readiness
+from holdfast.api.objects import readiness, run_states
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
 from holdfast.applications.model import names, records
@@ -290,7 +290,7 @@ class Machine(World):
     def _advance(self, entry: CacheEntry[core.Pod]) -> Intent | None:
         pod, uid = entry.message, entry.message.metadata.uid
         process = self._processes.get(uid)
-        is_stopping = kept_pods.is_stopped(pod) and not readiness.pod_finished(pod)
+        is_stopping = run_states.is_halted(pod) and not readiness.pod_finished(pod)
         if entry.is_deleting or is_stopping:
             if process is not None:
                 process.stops_at = process.stops_at or self.now + self.rng.choice((0, 0, 1, 4))

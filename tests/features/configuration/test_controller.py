@@ -16,7 +16,6 @@ from holdfast.api.objects.configuration import CHANGE_CAUSE, COPY_OF, RECORD, RO
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.api.rollout.history import pod_template
 from holdfast.api.rollout.status import deployment_status
-from holdfast.applications.model import stops
 from holdfast.control.controllers import create_controllers
 from holdfast.control.features.configuration.controllers import RETRY_S, UNUSED_S
 from holdfast.control.registry import Intent, IntentVerb
@@ -28,7 +27,7 @@ from tests.features.configuration.scenario import (
     manifest,
     metadata,
 )
-from tests.support.objects import pod
+from tests.support.objects import mark_stopped, pod
 from tests.support.world import World
 
 every_kind = pytest.mark.parametrize("resource", configuration.WORKLOADS)
@@ -60,7 +59,8 @@ async def test_a_release_starts_a_stopped_service_with_the_new_content(world: Wo
     def release(name: str, replicas: int) -> Any:
         def change(deployment: Any) -> None:
             deployment.spec.replicas = replicas
-            deployment.metadata.annotations.update({stops.STOPPED: "1", RELEASE: name})
+            deployment.metadata.annotations[RELEASE] = name
+            mark_stopped(deployment)
 
         return world.change(DEPLOYMENTS, "web", change)
 

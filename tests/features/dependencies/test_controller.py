@@ -18,7 +18,6 @@ from holdfast.api.objects import dependencies
 from holdfast.api.objects.dependencies import CRON_JOBS, DEPENDS_ON, DEPLOYMENTS, JOBS
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.api.rollout.status import deployment_status
-from holdfast.applications.model import stops
 from holdfast.control.controllers import create_controllers
 from tests.features.dependencies.manifests import (
     end_pods,
@@ -32,7 +31,7 @@ from tests.features.dependencies.manifests import (
     states,
     workload,
 )
-from tests.support.objects import pod
+from tests.support.objects import mark_stopped, pod
 
 
 @pytest.mark.parametrize("on_template", [False, True])
@@ -66,8 +65,8 @@ async def test_a_stopped_service_waits_again_if_a_release_starts_it(
     await world.create(DEPLOYMENTS, workload("web", "deploy/db"))
     await settle(world)
     for name in ("db", "web"):
-        marks = {stops.STOPPED: "1", RELEASE: "up-1"}
-        await world.change(DEPLOYMENTS, name, _scaling(0, marks))
+        await world.change(DEPLOYMENTS, name, _scaling(0, {RELEASE: "up-1"}))
+        await world.change(DEPLOYMENTS, name, mark_stopped)
     await settle(world)
     await world.change(DEPLOYMENTS, "web", _scaling(1, {RELEASE: release}))
     await settle(world)

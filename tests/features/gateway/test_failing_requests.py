@@ -14,7 +14,6 @@ from holdfast.api.features.gateway.describe import describe_ingress
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import network_policy
 from holdfast.api.objects.labels import COMPOSE_PROJECT
-from holdfast.api.objects.release_marks import STOPPED
 from holdfast.api.rpc.v1.gateways_pb2 import BackendEndpoint, BackendReference, RouteOwner
 from holdfast.api.rpc.v1.overview_pb2 import TreeRequest
 from holdfast.api.rpc.v1.traffic_pb2 import TrafficReport
@@ -35,7 +34,7 @@ from tests.features.gateway.traffic import TrafficLeader, series
 from tests.features.networkpolicy.denials import DENIED, add_isolated_database, make_unready
 from tests.support.diagnosis import only_default
 from tests.support.ingress_world import backend, ingress, path
-from tests.support.objects import named
+from tests.support.objects import mark_stopped, named
 from tests.support.overview import DEPLOYMENTS, VIEWER, OverviewLab, allow_viewer
 from tests.support.plans import dependencies
 from tests.support.world import ADMIN, START
@@ -204,7 +203,8 @@ async def test_requests_that_find_no_pod_concern_the_workload(shop: MeasuredWorl
 
 async def test_a_stopped_service_is_the_cause(shop: MeasuredWorld) -> None:
     def stop(web: Any) -> None:
-        web.spec.replicas, web.metadata.annotations[STOPPED] = 0, "1"
+        web.spec.replicas = 0
+        mark_stopped(web)
         web.metadata.labels[COMPOSE_PROJECT] = "shop"
 
     await shop.change(DEPLOYMENTS, "web", stop)
