@@ -224,7 +224,7 @@ class ProxyAgent:
         started_at = -GAP_S
         self._changed.set()
         while True:
-            await self._changed.wait()
+            await wait_for_event(self._changed, self.state.hold_remaining_s(loop.time()))
             await asyncio.sleep(max(0.0, started_at + GAP_S - loop.time()))
             self._changed.clear()
             started_at = loop.time()
@@ -302,6 +302,7 @@ class ProxyAgent:
             peer_ranges = self._router.federation.ranges
             self._policies.set_site(site_of(self._config, state.nodes, TUNNEL_PORT, peer_ranges))
             self._dead_networks = state.dead_networks
+        state.expire_holds(asyncio.get_running_loop().time())
         services, drain_revision = state.unapplied(), self._informer.drain_revision
         slices_revision = self._informer.slices_revision
         changes = state.port_changes(services)

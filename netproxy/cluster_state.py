@@ -20,6 +20,7 @@ from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.objects import (
+    connection_holds,
     load_balancer_pool,
     network_access,
     stable_addresses,
@@ -43,6 +44,7 @@ from holdfast.netproxy.forwarding import (
     service_of,
 )
 from holdfast.netproxy.health import HealthCheckPort
+from holdfast.netproxy.holds import HoldTimers
 from holdfast.netproxy.routes.desired import host_route, internal_ip, pod_cidrs, routed_node
 from holdfast.netproxy.routes.peers import PeerRoutes
 from holdfast.netproxy.sources import addresses_of, unicast_addresses
@@ -119,6 +121,7 @@ class ProxyState:
         # Each Service's address from the load balancer pool, and the nodes that can serve it.
         self._pooled: dict[Key, tuple[str, frozenset[str]]] = {}
         self._checks: dict[Key, HealthCheckPort] = {}
+        self._holds = HoldTimers()
 
     def put(self, resource: str, message: Any) -> bool:
         """Add or update an object, and return whether a sync is needed."""
@@ -179,6 +182,15 @@ class ProxyState:
         node = self.node(name)
         failed = report_of(node.metadata.annotations).failed if node else ()
         return any(probe.kind is NetworkProbeKind.ADDRESS for probe in failed)
+
+    def expire_holds(self, now: float) -> None:
+        """Time the new holds of connections, and end those that are over. Call it in each sync."""
+        for key in self._holds.expire(now):
+            self._refresh(key)
+
+    def hold_remaining_s(self, now: float) -> float | None:
+        """Return the time until a sync must end a hold, or None if there is none."""
+        return self._holds.remaining_s(now)
 
     def unapplied(self) -> ServicePorts:
         """Return the Services whose ports changed since they were passed to `mark_applied`."""
@@ -335,8 +347,11 @@ class ProxyState:
         version, before = self.zone.version, self._derived(key)
         for part in (self._ports, self._pooled, self._checks):
             part.pop(key, None)
+        is_held = self._holds.observe(key, connection_holds.since_ms(slices))
         if service and (
-            ports := ports_of(service, slices, self._node, self._topology_zone, self._families)
+            ports := ports_of(
+                service, slices, self._node, self._topology_zone, self._families, is_held=is_held
+            )
         ):
             # Keep an equal value, which the packet filter holds too, instead of a second copy.
             self._ports[key] = self._applied[key] if self._applied.get(key) == ports else ports

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import backend_weights, stable_addresses, topology
+from holdfast.api.objects import backend_weights, connection_holds, stable_addresses, topology
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.network_access import has_private_node_ports
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
@@ -60,6 +60,24 @@ class PortProtocol(StrEnum):
 _PROTOCOLS = {"": PortProtocol.TCP} | {protocol.name: protocol for protocol in PortProtocol}
 
 
+class ConnectionHold(StrEnum):
+    """Whether new TCP connections to a port wait while its service is being replaced.
+
+    They do if their SYN is neither translated nor rejected. A dropped packet leaves no conntrack
+    entry, so each retransmission meets the rules anew.
+    """
+
+    OFF = "off"
+    ARMED = "armed"
+    """The port has ready endpoints, and the rule that drops untranslated connections is in place.
+
+    A packet meets the nat and the filter rules one after the other, and iptables also changes them
+    one after the other. Without this state, a packet could be rejected when a hold begins or ends.
+    """
+    HOLDING = "holding"
+    """No TCP connection is translated. A stable address keeps its targets for other protocols."""
+
+
 class ServiceEndpoint(NamedTuple):
     """The address and port of one endpoint of a Service port."""
 
@@ -78,7 +96,7 @@ class ServicePort:
     """One port of one Service in one IP family, to which all of its addresses belong.
 
     The stable address of a headless Service is a port without a protocol and a number. It gets all
-    traffic to its address, and has only `targets`, `terminating` and `distant`.
+    traffic to its address, and has only `targets`, `terminating`, `distant` and `hold`.
     """
 
     name: str
@@ -122,6 +140,7 @@ class ServicePort:
     """
     has_private_node_port: bool = False
     """Whether a closed network keeps outsiders from the node port, as from the cluster IP."""
+    hold: ConnectionHold = ConnectionHold.OFF
 
 
 def ports_in(family: str, ports: Iterable[ServicePort]) -> tuple[ServicePort, ...]:
@@ -231,13 +250,16 @@ def ports_of(
     node: str = "",
     zone: str = "",
     families: Collection[str] = IPV4_ONLY,
+    *,
+    is_held: bool = False,
 ) -> tuple[ServicePort, ...]:
     """Return the ports that this host forwards for a Service, for each of its IP `families`.
 
     `slices` are the Service's, in any order. `node` is this host's node, or "", and `zone` is that
     node's zone, or "". A host that is not a node uses all endpoints, whatever the traffic policies
     are. ExternalName Services have no ports, nor do those without an allocated address and those
-    that are labelled for another proxy.
+    that are labelled for another proxy. `is_held` says that the slices have the mark of a hold
+    whose time is not up.
     """
     spec = service.spec
     if spec.type == "ExternalName" or PROXY_NAME_LABEL in service.metadata.labels:
@@ -245,13 +267,13 @@ def ports_of(
     if stable := stable_addresses.allocated(service):
         endpoints = [endpoint for item in slices for endpoint in item.endpoints]
         return tuple(
-            _all_ports(service, address, endpoints, node, zone)
+            _all_ports(service, address, endpoints, node, zone, is_held=is_held)
             for family in families
             for address in _addresses(stable, family)
         )
     all_slices = _proxied(slices)
     return tuple(
-        _service_port(service, cluster_ip, port, all_slices, node, zone)
+        _service_port(service, cluster_ip, port, all_slices, node, zone, is_held=is_held)
         for family in families
         for cluster_ip in _addresses(spec.clusterIPs or [spec.clusterIP], family)
         for port in spec.ports
@@ -265,7 +287,13 @@ def _proxied(slices: Iterable[discovery.EndpointSlice]) -> list[discovery.Endpoi
 
 
 def _all_ports(
-    service: core.Service, address: str, endpoints: list[discovery.Endpoint], node: str, zone: str
+    service: core.Service,
+    address: str,
+    endpoints: list[discovery.Endpoint],
+    node: str,
+    zone: str,
+    *,
+    is_held: bool,
 ) -> ServicePort:
     """Return the port that stands for a stable address.
 
@@ -299,7 +327,14 @@ def _all_ports(
         targets=tuple(sorted(preferred or terminating or unready)),
         terminating=tuple(sorted(terminating)),
         distant=tuple(sorted(serving.keys() - preferred)),
+        hold=_hold(service, has_ready=bool(serving), is_held=is_held),
     )
+
+
+def _hold(service: core.Service, *, has_ready: bool, is_held: bool) -> ConnectionHold:
+    if not (has_ready or is_held) or not connection_holds.applies_to(service):
+        return ConnectionHold.OFF
+    return ConnectionHold.ARMED if has_ready else ConnectionHold.HOLDING
 
 
 def _service_port(
@@ -309,10 +344,17 @@ def _service_port(
     slices: list[discovery.EndpointSlice],
     node: str,
     zone: str,
+    *,
+    is_held: bool,
 ) -> ServicePort:
     spec, protocol = service.spec, _PROTOCOLS[port.protocol]
     family = ip_families.family_of(cluster_ip)
     ready_endpoints, terminating = _endpoints(service, port, slices, family)
+    hold = ConnectionHold.OFF
+    if protocol is PortProtocol.TCP:
+        hold = _hold(service, has_ready=bool(ready_endpoints), is_held=is_held)
+    if hold is ConnectionHold.HOLDING:
+        terminating = {}
     in_cluster = _in_local_cluster(service, port, slices, family)
     preferred = _preferred(in_cluster or ready_endpoints, node, zone)
     external_local = bool(node) and has_local_traffic_policy(service)
@@ -337,6 +379,7 @@ def _service_port(
         internal_targets=local if internal_local else None,
         distant=tuple(sorted(ready_endpoints.keys() - preferred)) if is_udp else (),
         has_private_node_port=bool(port.nodePort) and has_private_node_ports(service),
+        hold=hold,
     )
     if is_udp and (backends := _weighted_backends(port, slices)):
         # The weights hold only if each node uses all endpoints, whatever the traffic policies are.

@@ -63,6 +63,7 @@ from hashlib import sha256
 
 from holdfast.netproxy.forwarding import (
     ANY_SOURCE,
+    ConnectionHold,
     Forwarding,
     PortProtocol,
     ProxySite,
@@ -333,7 +334,10 @@ def _internal_rules(port: ServicePort) -> Lines:
 @lru_cache(maxsize=65536)
 def _service_chains(port: ServicePort) -> dict[str, Lines]:
     """Return the Service chain, which picks an endpoint uniformly, and one chain per endpoint."""
-    chains = {_service_chain(port): _lines(*_endpoint_selection_rules(port, port.targets))}
+    rules = _endpoint_selection_rules(port, port.targets)
+    if port.hold is ConnectionHold.HOLDING:
+        rules.insert(0, IptablesRule(RuleAction.RETURN, protocol="tcp"))
+    chains = {_service_chain(port): _lines(*rules)}
     local = (*(port.local_targets or ()), *(port.internal_targets or ()))
     for target in dict.fromkeys((*port.targets, *local)):
         destination = ip_families.host_port(*target) if port.protocol else target.address
@@ -422,6 +426,7 @@ def _filter(site: ProxySite, ports: list[ServicePort]) -> IptablesTable:
         # A stable address needs both of the final rules of HOLDFAST-UNSERVED.
         if port.protocol and not _has_endpoint(port, port.internal_targets)
     ]
+    holding = [port for port in ports if port.hold is not ConnectionHold.OFF]
     chains = {
         **tunnel_rules.chains(site),
         **source_rules.chains(FILTER, site, ports),
@@ -437,6 +442,7 @@ def _filter(site: ProxySite, ports: list[ServicePort]) -> IptablesTable:
         FORWARD: _lines(outside, unserved, *tunnel_rules.forward_rules(site), *_forward(site)),
         UNSERVED: _lines(
             *([IptablesRule(RuleAction.RETURN, destination=dns)] if dns else []),
+            *(_hold_rule(port, host_route(port.address), port.port) for port in holding),
             *(
                 _reject_rule(port, host_route(port.address), port.port, port.internal_targets)
                 for port in ports_without_endpoint
@@ -446,11 +452,12 @@ def _filter(site: ProxySite, ports: list[ServicePort]) -> IptablesTable:
             IptablesRule(RuleAction.REJECT, ipv6=is_ipv6(site.service_cidr)),
         ),
         CLOSED: _lines(
+            *(_hold_rule(port, "", port.node_port) for port in holding if port.node_port),
             *(
                 _reject_rule(port, "", port.node_port, port.local_targets)
                 for port in ports
                 if port.node_port and not _has_endpoint(port, port.local_targets)
-            )
+            ),
         ),
         OUTSIDE: _lines(*source_rules.entry_rules(site), *_outside_rejections(site, ports)),
         LOOPBACK_GUARD: _lines(
@@ -531,6 +538,19 @@ def _health_check_accept(site: ProxySite) -> list[IptablesRule]:
         IptablesRule(RuleAction.ACCEPT, protocol="tcp", port=port)
         for port in site.health_check_ports
     ]
+
+
+def _hold_rule(port: ServicePort, destination: str, number: int) -> IptablesRule:
+    """Return the rule that drops untranslated TCP connections to a port, or with 0 to any."""
+    comment = f"{port.name} waits for a ready endpoint"[:COMMENT_MAX]
+    return IptablesRule(
+        RuleAction.DROP,
+        destination=destination,
+        protocol="tcp",
+        comment=comment,
+        port=number,
+        states=("NEW",),
+    )
 
 
 def _reject_rule(

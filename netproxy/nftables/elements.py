@@ -13,10 +13,18 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from holdfast.netproxy.forwarding import PortProtocol, ProxySite, ServiceEndpoint, ServicePort
+from holdfast.netproxy.forwarding import (
+    ConnectionHold,
+    PortProtocol,
+    ProxySite,
+    ServiceEndpoint,
+    ServicePort,
+)
 from holdfast.netproxy.nftables.layout import (
     ALL_PORTS,
+    ALL_PORTS_DROP,
     ALL_PORTS_ENDPOINTS,
+    ALL_PORTS_HELD,
     EXTRA_CLUSTER_IPS,
     GATEWAY_FOR,
     HAIRPIN,
@@ -146,6 +154,7 @@ def frontend_entries(
     entries = TableEntries()
     if port is None:
         return entries
+    entries.elements.update(dict.fromkeys(_hold_elements(frontend, port), ""))
     if frontend.address == port.address:
         targets = port.targets if port.internal_targets is None else port.internal_targets
         if port.targets and not targets:
@@ -171,6 +180,16 @@ def frontend_entries(
                         f"jump {chain.name}"
                     )
     return entries
+
+
+def _hold_elements(frontend: ServiceFrontend, port: ServicePort) -> list[ElementKey]:
+    """Return the set elements with which new connections to a cluster IP or a node port wait."""
+    if port.hold is ConnectionHold.OFF or frontend.address not in ("", port.address):
+        return []
+    if frontend.protocol is not None:
+        return [(f"{frontend.kind}-drop", frontend.key)]
+    held = [(ALL_PORTS_HELD, frontend.key)] if port.hold is ConnectionHold.HOLDING else []
+    return [(ALL_PORTS_DROP, frontend.key), *held]
 
 
 def _external_elements(

@@ -25,6 +25,8 @@ The stable address of a headless Service is a frontend without a protocol and a 
 
     all-ports              Maps an address with N endpoints to the chain all-ports-pick-N.
     all-ports-endpoints    Maps an address and a slot from 0 to N-1 to an endpoint's address.
+    all-ports-held         Addresses whose TCP connections are not translated.
+    all-ports-drop         Addresses that drop the TCP connections that were not translated.
 
 The pick and remember chains exist while an element refers to them. The conntrack mark is not used,
 and the packet mark only for the masquerade bit.
@@ -60,6 +62,10 @@ ALL_PORTS = "all-ports"
 """The verdict map of the stable addresses that have endpoints."""
 ALL_PORTS_ENDPOINTS = "all-ports-endpoints"
 """The endpoints of the stable addresses."""
+ALL_PORTS_HELD = "all-ports-held"
+"""The stable addresses whose new TCP connections wait."""
+ALL_PORTS_DROP = "all-ports-drop"
+"""The stable addresses whose new TCP connections wait, or may have to."""
 HAIRPIN = "hairpin"
 """Each endpoint among this host's pods, as both source and destination."""
 RESTRICTED = "restricted"
@@ -224,6 +230,8 @@ class TableLayout:
             ("set", PRIVATE_NODE_PORTS, f"type {keys[FrontendKind.NODE_PORT]}"),
             ("set", HAIRPIN, f"type {address} . {address}"),
             ("set", RESTRICTED, f"type {keys[FrontendKind.ADDRESS]}"),
+            ("set", ALL_PORTS_HELD, f"type {address}"),
+            ("set", ALL_PORTS_DROP, f"type {address}"),
             ("map", ALL_PORTS, f"type {address} : verdict"),
             ("map", ALL_PORTS_ENDPOINTS, f"typeof {ip} daddr . numgen random mod 1 : {ip} daddr"),
         ]
@@ -383,6 +391,7 @@ class TableLayout:
             *self._dispatch(EndpointDispatcher(kind, local=False)),
         ]
         if kind is FrontendKind.ADDRESS:
+            rules.append(f"meta l4proto tcp {ip} daddr @{ALL_PORTS_HELD} return")
             rules.append(f"{ip} daddr vmap @{ALL_PORTS}")
         return NftChain(kind.value, tuple(rules))
 
@@ -461,6 +470,7 @@ class TableLayout:
         ip = self.family.name
         address, node_port = map(self._frontend, FrontendKind)
         rules = (
+            f"meta l4proto tcp {ip} daddr @{ALL_PORTS_DROP} drop",
             f"{address} @address-drop drop",
             f"{address} @address-reject goto refuse",
             f"{node_port} @node-port-drop fib daddr type local drop",

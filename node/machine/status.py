@@ -13,13 +13,14 @@ from functools import lru_cache
 from operator import attrgetter
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import first_request, requests
+from holdfast.api.objects import first_request, requests, terminations
 from holdfast.api.objects.conditions import BY_NODE, DISRUPTION, NODE_OWNED, condition
 from holdfast.api.objects.readiness import FINISHED
 from holdfast.node.machine import pod_resize
 from holdfast.node.machine.containers import ContainerExit, ContainerRecord, ContainerStage
 from holdfast.node.machine.state import PodLifecycle, PodState, SandboxState
 
+_NOT_READY = "ContainersNotReady"
 _NAME = attrgetter("name")
 """The kubelet sorts container statuses by name, and kubectl's STATUS column depends on that."""
 
@@ -176,7 +177,7 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     if is_finished:
         reason, message = f"Pod{'Completed' if status.phase == 'Succeeded' else 'Failed'}", ""
     else:
-        reason = "ContainersNotReady"
+        reason = _unready_reason(state) if unready else _NOT_READY
         message = _containers_message(
             "unready", unready or [record.name for record in state.containers]
         )
@@ -206,6 +207,12 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     for existing in state.pod.status.conditions[:]:  # A slice is faster to iterate over.
         if existing.type not in owned_types:
             status.conditions.add().CopyFrom(existing)
+
+
+def _unready_reason(state: PodState) -> str:
+    """Return the reason of the condition Ready. Clients wait during a requested restart."""
+    is_restarting = any(record.restart_announced for record in state.records())
+    return terminations.RESTARTED_BY_OPERATION if is_restarting else _NOT_READY
 
 
 class _Conditions:

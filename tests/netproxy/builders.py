@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from holdfast.api.clusternetworks.v1.clusternetworks_pb2 import ClusterNetwork
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import stable_addresses
+from holdfast.api.objects import connection_holds, stable_addresses
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.netproxy.forwarding import SERVICE_LABEL, ProxySite
 
 SITE = ProxySite(
@@ -85,3 +86,18 @@ def node(name: str, pod_cidr: str, address: str) -> core.Node:
     message.status.addresses.add(type="Hostname", address=name)
     message.status.addresses.add(type="InternalIP", address=address)
     return message
+
+
+def of_application(message: core.Service) -> core.Service:
+    """Label a Service as one of a Compose project."""
+    message.metadata.labels[COMPOSE_PROJECT] = "shop"
+    return message
+
+
+def being_replaced(item: discovery.EndpointSlice, since_ms: int = 1) -> discovery.EndpointSlice:
+    """Make a slice's endpoints terminate while they still serve, and add the mark of a hold."""
+    item.metadata.annotations[connection_holds.HELD_SINCE] = str(since_ms)
+    for endpoint in item.endpoints:
+        conditions = endpoint.conditions
+        conditions.ready, conditions.serving, conditions.terminating = False, True, True
+    return item

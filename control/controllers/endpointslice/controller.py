@@ -2,14 +2,15 @@
 
 It touches only slices that are labelled as managed by this controller. A Service without a selector
 has none of those, because its endpoints are managed elsewhere, and neither has an ExternalName
-Service.
+Service. While a service of an application is being replaced, its slices have the mark of
+`api.objects.connection_holds`, which thus reaches a proxy together with the endpoints.
 
 Pure module: no I/O, clock or randomness.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from itertools import product
 from typing import TYPE_CHECKING
 
@@ -17,8 +18,16 @@ from holdfast.api import kinds
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.kinds.indexes import NODE
-from holdfast.api.objects import events, intorstring, owners, service_proxy, topology
+from holdfast.api.objects import (
+    connection_holds,
+    events,
+    intorstring,
+    owners,
+    service_proxy,
+    topology,
+)
 from holdfast.api.objects.event_correlator import RecordedEvent
+from holdfast.control.controllers import replacements
 from holdfast.control.controllers.endpointslice import hints, slices
 from holdfast.control.controllers.endpointslice.members import ServiceMember, ServiceMembers
 from holdfast.control.controllers.reconcile import (
@@ -34,6 +43,7 @@ from holdfast.control.controllers.reconcile import (
 from holdfast.control.controllers.registration import ControllerRegistration
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.system.network import ip_families
+from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry, CacheUpdate
@@ -68,11 +78,14 @@ class EndpointSliceController:
         self._allocated: dict[ReconcileKey, None] = {}
         # For each Service with that mode, the last reported reason for having no hints, or "".
         self._obstacles: dict[ReconcileKey, str] = {}
+        # The Service of each slice that has the mark of a hold, by namespace and the slice's name.
+        self._held: dict[str, dict[str, ReconcileKey]] = {}
         self.event_handlers: Mapping[str, EventHandler] = {
             SERVICES: self._service_changed,
             "pods": self._pod_changed,
             "nodes": self._node_changed,
             RESOURCE: self._slice_changed,
+            replacements.DEPLOYMENTS: self._held_nearby,
         }
 
     def reconcile(self, view: ClusterView, key: ReconcileKey, now: float) -> Decision:
@@ -100,22 +113,30 @@ class EndpointSliceController:
             for family in ip_families_of(service):
                 if not any(group.family == family for group in wanted):
                     wanted[NO_PODS._replace(family=family)] = {}
-        planned = slices.plan(
-            wanted, [self._decode_slice(slice_entry) for slice_entry in managed.values()]
-        )
-        actions = [_update(service, managed[name], rows) for name, rows in planned.updated.items()]
+        existing = [self._decode_slice(slice_entry) for slice_entry in managed.values()]
+        planned, held_ms = slices.plan(wanted, existing), 0
+        if connection_holds.applies_to(service) and not _ready_pods(wanted.values()):
+            lost = _ready_pods(each.endpoints for each in existing)
+            marked_ms = connection_holds.since_ms(each.message for each in managed.values())
+            held_ms = _held_since_ms(view, service, lost, marked_ms, now)
+        actions = [
+            _update(service, managed[name], rows, held_ms) for name, rows in planned.updated.items()
+        ]
         if accepts_new_objects(view, key.namespace):
-            actions += [_creation(service, group, rows) for group, rows in planned.created]
+            actions += [_creation(service, group, rows, held_ms) for group, rows in planned.created]
         actions += [WriteAction(Intent.deletion_of(managed[name])) for name in planned.deleted]
         relabelled = [
-            _update(service, slice_entry, None)
+            _update(service, slice_entry, None, held_ms)
             for name, slice_entry in managed.items()
             if name not in planned.updated
             and name not in planned.deleted
-            and dict(slice_entry.message.metadata.labels) != _labels(service)
+            and _has_stale_metadata(slice_entry.message, service, held_ms)
         ]
         actions += relabelled
-        return Decision(actions[:WRITES_MAX], now if len(actions) > WRITES_MAX else None, recorded)
+        ends_at = _end_of_hold(held_ms) if held_ms else None
+        return Decision(
+            actions[:WRITES_MAX], now if len(actions) > WRITES_MAX else ends_at, recorded
+        )
 
     def _add_topology(self, service: core.Service, desired: _DesiredEndpoints) -> None:
         """Set each endpoint's zone, and the hints for `spec.trafficDistribution`."""
@@ -172,17 +193,27 @@ class EndpointSliceController:
             self._obstacles.pop(key, None)
         return (key,)
 
-    def _pod_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-        return [ReconcileKey(*service) for service in self._members.pod_changed(update)]
+    def _pod_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        keys = [ReconcileKey(*service) for service in self._members.pod_changed(update)]
+        return [*keys, *self._held_nearby(view, update)] if self._held else keys
+
+    def _held_nearby(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
+        """Return the Services of an object's namespace whose holds it might end."""
+        return [*self._held.get(update.entry.key.namespace, {}).values()]
 
     def _slice_changed(self, _view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         if update.new is None and update.old is not None:
             self._decoded_slices.pop(update.old.message.metadata.uid, None)
         keys: dict[ReconcileKey, None] = {}
+        _, namespace, name = update.entry.key
+        multimaps.discard(self._held, namespace, name)
         for entry in (update.old, update.new):
             if entry is not None and _is_ours(entry):
-                service = entry.message.metadata.labels.get(SERVICE_NAME, "")
-                keys[ReconcileKey(entry.key.namespace, service)] = None
+                metadata = entry.message.metadata
+                key = ReconcileKey(namespace, metadata.labels.get(SERVICE_NAME, ""))
+                keys[key] = None
+                if entry is update.new and connection_holds.HELD_SINCE in metadata.annotations:
+                    self._held.setdefault(namespace, {})[name] = key
         return keys
 
     def _decode_slice(self, entry: CacheEntry) -> slices.ExistingSlice:
@@ -230,6 +261,29 @@ def desired_endpoints(
             member.hostname if member.subdomain == service.metadata.name else "",
         )
     return by_group
+
+
+def _ready_pods(groups: Iterable[Mapping[str, slices.SliceEndpoint]]) -> set[str]:
+    """Return the pods that serve and stay, whatever `publishNotReadyAddresses` says."""
+    rows = (row for endpoints in groups for row in endpoints.values())
+    return {row.pod for row in rows if row.serving and not row.terminating}
+
+
+def _held_since_ms(
+    view: ClusterView, service: core.Service, lost: Collection[str], marked_ms: int, now: float
+) -> int:
+    """Return the mark for the slices of a Service without a ready pod, or 0 for none.
+
+    A hold begins only when the last ready pods are `lost`. So a service that starts, or that was
+    broken before, has none, and one that has ended does not return.
+    """
+    since_ms = int(now * 1000) if lost else marked_ms
+    is_due = bool(since_ms) and now < _end_of_hold(since_ms)
+    return since_ms if is_due and replacements.is_being_replaced(view, service, lost) else 0
+
+
+def _end_of_hold(since_ms: int) -> float:
+    return since_ms / 1000 + connection_holds.LIMIT_S
 
 
 def _hints_event(service: core.Service, obstacle: str) -> RecordedEvent:
@@ -312,12 +366,15 @@ def _write(message: discovery.EndpointSlice, rows: Iterable[slices.SliceEndpoint
 
 
 def _creation(
-    service: core.Service, group: slices.SliceGroup, rows: Iterable[slices.SliceEndpoint]
+    service: core.Service,
+    group: slices.SliceGroup,
+    rows: Iterable[slices.SliceEndpoint],
+    held_ms: int,
 ) -> WriteAction:
     new_slice = discovery.EndpointSlice(addressType=group.family)
     new_slice.metadata.generateName = service.metadata.name[:NAME_PREFIX_MAX] + "-"
     new_slice.metadata.namespace = service.metadata.namespace
-    new_slice.metadata.labels.update(_labels(service))
+    _write_metadata(new_slice, service, held_ms)
     kind = kinds.by_resource(SERVICES)
     new_slice.metadata.ownerReferences.append(owners.controller_reference(kind, service))
     for port in group.ports:
@@ -331,15 +388,33 @@ def _creation(
 
 
 def _update(
-    service: core.Service, entry: CacheEntry, rows: Iterable[slices.SliceEndpoint] | None
+    service: core.Service,
+    entry: CacheEntry,
+    rows: Iterable[slices.SliceEndpoint] | None,
+    held_ms: int,
 ) -> WriteAction:
-    """Replace a slice's endpoints, unless `rows` is None, and update its labels."""
+    """Replace a slice's endpoints, unless `rows` is None, and update its labels and mark."""
     changed: discovery.EndpointSlice = entry.copy_message()
-    changed.metadata.labels.clear()
-    changed.metadata.labels.update(_labels(service))
+    _write_metadata(changed, service, held_ms)
     if rows is not None:
         _write(changed, rows)
     return WriteAction(Intent.update_of(entry, changed))
+
+
+def _write_metadata(message: discovery.EndpointSlice, service: core.Service, held_ms: int) -> None:
+    metadata = message.metadata
+    metadata.labels.clear()
+    metadata.labels.update(_labels(service))
+    metadata.annotations.pop(connection_holds.HELD_SINCE, None)
+    if held_ms:
+        metadata.annotations[connection_holds.HELD_SINCE] = str(held_ms)
+
+
+def _has_stale_metadata(
+    message: discovery.EndpointSlice, service: core.Service, held_ms: int
+) -> bool:
+    has_labels = dict(message.metadata.labels) == _labels(service)
+    return not has_labels or connection_holds.since_ms([message]) != held_ms
 
 
 def _labels(service: core.Service) -> dict[str, str]:

@@ -4,7 +4,7 @@ The resolver tracks only the Services to which the table refers. `observe` is ca
 commit, so it only marks backends as stale. `take_stale` returns them later.
 
 A backend holds its requests if an autoscaler can start its pods from zero, or if it leads to a
-service of an application that is replaced stop-first.
+service of an application that stops first or is being replaced.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -19,7 +19,7 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.routing.keys import backend_key
 from holdfast.api.features.networkpolicy.connectivity import GatewayAccess
 from holdfast.api.kinds.indexes import SERVICE
-from holdfast.api.objects import events, network_policy, owners
+from holdfast.api.objects import connection_holds, events, network_policy, owners
 from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.rpc.v1.gateways_pb2 import BackendReference, ServiceBackend
 from holdfast.control.controllers import history
@@ -32,6 +32,7 @@ from holdfast.control.controllers.endpointslice.controller import (
 from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.controllers.hpa import request_rate, targets
 from holdfast.control.controllers.hpa.targets import selects
+from holdfast.control.controllers.replacements import DEPLOYMENTS
 from holdfast.control.features.gateway import canaries, destinations, replacements
 from holdfast.control.features.gateway.controllers.inventory import SOURCE
 from holdfast.control.features.gateway.destinations import ClusterAddresses, pod_addresses
@@ -127,6 +128,9 @@ class _UsableEndpoint(NamedTuple):
     ready: bool
     """If false, it is terminating."""
     revision: str = ""
+
+
+_Slices = list[tuple["EndpointSlice", list[_UsableEndpoint]]]
 
 
 class _DecodedSlice(NamedTuple):
@@ -293,11 +297,13 @@ class BackendResolver:
         if (port := _tcp_port(service.spec.ports, "port", reference.port)) is None:
             return backend
         tracked = self._namespaces[reference.namespace]
-        backend.holds_requests = any(
+        slices = self._slices(service)
+        is_being_replaced = bool(connection_holds.since_ms(message for message, _ in slices))
+        backend.holds_requests = is_being_replaced or any(
             workloads.any_selected_by(service.spec.selector)
             for workloads in (tracked.workloads, tracked.stop_first)
         )
-        usable = self._endpoints(service, port.name)
+        usable = self._endpoints(service, slices, port.name)
         chosen = [item for item in usable if item[0].ready]
         if not chosen and not backend.holds_requests:
             chosen = usable
@@ -371,7 +377,7 @@ class BackendResolver:
         elif resource == AUTOSCALERS:
             self._stale_autoscalers.add((namespace_name, name))
         else:
-            if resource == replacements.DEPLOYMENTS and namespace.stop_first.update(
+            if resource == DEPLOYMENTS and namespace.stop_first.update(
                 name, update.new.message if update.new else None
             ):
                 self._mark_stale(namespace, *namespace.services)
@@ -386,7 +392,7 @@ class BackendResolver:
                 self._stale_keys |= tracked.backend_keys
 
     def _endpoints(
-        self, service: core.Service, port_name: str
+        self, service: core.Service, slices: _Slices, port_name: str
     ) -> list[tuple[_UsableEndpoint, int]]:
         """Return the usable endpoints of a Service port, with their port numbers.
 
@@ -394,7 +400,7 @@ class BackendResolver:
         that are not pods, taken together.
         """
         primary = ip_families_of(service)[0]
-        slices = sorted(self._slices(service), key=lambda item: item[0].addressType != primary)
+        slices = sorted(slices, key=lambda item: item[0].addressType != primary)
         family_by_pod: dict[str, str] = {}
         usable = []
         for message, endpoints in slices:
@@ -407,7 +413,7 @@ class BackendResolver:
                 ]
         return usable
 
-    def _slices(self, service: core.Service) -> list[tuple[EndpointSlice, list[_UsableEndpoint]]]:
+    def _slices(self, service: core.Service) -> _Slices:
         """Return a Service's slices, each with its usable endpoints."""
         metadata = service.metadata
         namespace = self._namespaces[metadata.namespace]

@@ -2,7 +2,8 @@
 
 Their backends hold requests, so that visitors wait for the new pod instead of getting an error. A
 backend already holds them while the old pod serves, and so never lags behind its endpoints. If a
-pod fails outside a rollout, requests fail at once.
+pod fails outside a rollout, requests fail at once. Other replacements, such as a drain's, reach the
+backends through the mark on their EndpointSlices.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -12,16 +13,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import conditions, rollouts
 from holdfast.api.objects.application_labels import application_in
-from holdfast.control.controllers.deployment import progress
 from holdfast.control.controllers.hpa.targets import selects
+from holdfast.control.controllers.replacements import DEPLOYMENTS, is_rolling_out
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import Deployment
     from holdfast.control.controllers.reconcile import ClusterView
-
-DEPLOYMENTS = "deployments.apps"
 
 
 class StopFirstWorkloads:
@@ -46,17 +44,8 @@ class StopFirstWorkloads:
 
 
 def _holds_requests(deployment: Deployment) -> bool:
-    spec, status = deployment.spec, deployment.status
+    spec = deployment.spec
     is_stop_first = spec.strategy.type == "Recreate" and application_in(deployment.metadata.labels)
     if not is_stop_first or not spec.replicas or spec.paused:
         return False
-    if status.availableReplicas or status.observedGeneration < deployment.metadata.generation:
-        return True
-    analysis = conditions.condition(status.conditions, rollouts.ANALYSIS)
-    if analysis is not None and analysis.status != "False":
-        return True
-    progressing = conditions.condition(status.conditions, progress.PROGRESSING)
-    if progressing is not None and progressing.status == "False":
-        return False
-    is_finished = progressing is not None and progressing.reason == progress.FINISHED
-    return not is_finished or status.updatedReplicas < spec.replicas
+    return bool(deployment.status.availableReplicas) or is_rolling_out(deployment)

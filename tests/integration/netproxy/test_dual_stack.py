@@ -37,7 +37,14 @@ from tests.integration.netproxy import topology
 from tests.integration.netproxy.topology import PODS, Topology, add_ipv6, create_topology, serve
 from tests.machines.light.programs import Program
 from tests.machines.namespaces import Namespace
-from tests.netproxy.builders import endpoints, node, service, stable_service
+from tests.netproxy.builders import (
+    being_replaced,
+    endpoints,
+    node,
+    of_application,
+    service,
+    stable_service,
+)
 
 pytestmark = pytest.mark.integration
 
@@ -257,3 +264,29 @@ async def test_forwarding_keeps_the_default_route_from_router_advertisements(lab
     assert await host.inside(partial(sysctls.prepare, FAMILIES)) == []
     assert host.call(partial(sysctls.mismatches, FAMILIES)) == []
     assert "fe80::9" in host.ip("-6", "route", "show", "default")
+
+
+@pytest.mark.timeout(150)
+@pytest.mark.parametrize("mode", MODES)
+async def test_a_hold_ends_without_a_control_plane(
+    lab: Topology, tmp_path: Path, mode: ProxyMode
+) -> None:
+    add_ipv6(lab)
+    program, addresses = proxy(lab, tmp_path, mode, *DUAL_STACK), ("10.96.1.5", "fd96::5")
+    held = [(SERVICES, of_application(stable_service("held", *addresses)))]
+    marked = [(ENDPOINT_SLICES, being_replaced(endpoints("held")))]
+    snapshot.save(tmp_path / "netproxy.snapshot", [*cluster_objects(), *held, *marked])
+    async with AsyncExitStack() as stack:
+        stack.callback(program.kill)
+        program.start()
+        program.wait_ready()
+        waiting = [
+            asyncio.create_task(ask(lab[place], address, 5432, timeout_s=100))
+            for place in ("n1", "a")
+            for address in addresses
+        ]
+        await asyncio.sleep(1.5)
+        done = [task for task in waiting if task.done()]
+        results = await asyncio.gather(*waiting, return_exceptions=True)
+    assert not done
+    assert {*map(type, results)} == {ConnectionRefusedError}

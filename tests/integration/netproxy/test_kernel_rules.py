@@ -22,6 +22,7 @@ from holdfast.netproxy import conntrack, modes
 from holdfast.netproxy.config import ProxyMode
 from holdfast.netproxy.filters import ApplyResult
 from holdfast.netproxy.forwarding import (
+    ConnectionHold,
     Forwarding,
     PortProtocol,
     ProxySite,
@@ -33,6 +34,7 @@ from holdfast.netproxy.iptables.kernel import KernelTool
 from holdfast.netproxy.routes import kernel, neighbours, sysctls
 from holdfast.netproxy.routes.desired import KernelRoute
 from holdfast.netproxy.routes.paths import TUNNEL_PORT
+from holdfast.system.process.concurrency import in_background
 from tests.integration.netproxy.topology import (
     ANSWER_S,
     CLIENT,
@@ -640,3 +642,44 @@ async def test_udp_flows_to_a_stable_address_follow_its_pods(nodes: Nodes) -> No
                 client.sendto(b"x", (SERVICE, 8125))
                 assert server.recv(1) == b"x"
             before = all_ports(pod)
+
+
+@pytest.mark.parametrize("is_replaced", [True, False], ids=["replaced", "stopped"])
+async def test_held_connections_wait_for_the_next_rules(nodes: Nodes, is_replaced: bool) -> None:
+    async def apply(hold: ConnectionHold, *pods: str) -> None:
+        stable = replace(all_ports(*pods), address="10.96.1.9", hold=hold)
+        targets = [ServiceEndpoint(PODS[pod][1], 8080) for pod in pods if hold is not holding]
+        await nodes.apply(stable, replace(web(*targets), hold=hold))
+
+    holding, lab = ConnectionHold.HOLDING, nodes.lab
+    frontends = ("10.96.1.9", 8080), (SERVICE, PORT), (NODES["n1"], NODE_PORT)
+    routes = [(lab[place], *each) for place in ("n1", "a", "c", "client") for each in frontends]
+    await apply(ConnectionHold.ARMED, "a")
+    assert {(await ask(*route))[0] for route in routes} == {"a"}
+    await apply(holding, "a")
+    nodes.forget()
+    await apply(holding, "a")
+    waiting = [asyncio.create_task(ask(*route)) for route in routes]
+    await asyncio.sleep(0.5)
+    done = [task for task in waiting if task.done()]
+    await (apply(ConnectionHold.ARMED, "b") if is_replaced else apply(ConnectionHold.OFF))
+    results = await asyncio.gather(*waiting, return_exceptions=True)
+    assert not done
+    outcomes = {each[0] if isinstance(each, tuple) else type(each) for each in results}
+    assert outcomes == {"b" if is_replaced else ConnectionRefusedError}
+
+
+async def test_no_connection_is_refused_while_holds_begin_and_end(nodes: Nodes) -> None:
+    async def connect() -> None:
+        while True:
+            attempts.append(asyncio.create_task(ask(nodes.lab["a"], SERVICE, 8080)))
+            await asyncio.sleep(0.005)
+
+    attempts: list[asyncio.Task[tuple[str, str]]] = []
+    armed = replace(all_ports("b"), hold=ConnectionHold.ARMED)
+    await nodes.apply(armed)
+    async with in_background(connect()):
+        for _ in range(3):
+            await nodes.apply(replace(all_ports(), hold=ConnectionHold.HOLDING))
+            await nodes.apply(armed)
+    assert {server for server, _ in await asyncio.gather(*attempts)} == {"b"}
