@@ -152,11 +152,11 @@ def status_update(
     conditions.set_condition(
         status.conditions, "Ready", is_ready, now, reason or "Released", message
     )
+    codec.normalize(status)
+    if status == old:
+        return None
     updated = entry.copy_message()
     updated.status.CopyFrom(status)
-    codec.normalize(updated)
-    if updated.status == old:
-        return None
     return Intent.update_of(entry, updated, "status")._replace(caller=CONTROLLER)
 
 

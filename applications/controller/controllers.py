@@ -22,6 +22,7 @@ from holdfast.applications.controller.authorship import CONTROLLER, REPEATS
 from holdfast.applications.controller.evaluation import ReleaseEvaluator
 from holdfast.applications.controller.execution import Execution, ExecutionMemory
 from holdfast.applications.controller.preparation import Preparation, PreparationMemory
+from holdfast.applications.controller.release_writes import POLL_S
 from holdfast.applications.model import kinds, observation, records
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.applications.planner.compile_cache import CompileCache
@@ -73,6 +74,7 @@ class ReleaseController:
         self._preparations: dict[str, PreparationMemory] = {}  # by the release's uid
         self._executions: dict[str, ExecutionMemory] = {}
         self._maintenance: dict[ReconcileKey, _MaintenanceMemory] = {}
+        self._maintained_at: dict[ReconcileKey, float] = {}  # only while a release is unfinished
         self._unfinished: dict[str, set[tuple[str, str]]] = {}  # application and uid by namespace
         self._secrets: dict[ReconcileKey, set[str]] = {}
         self._applications: dict[_Owner, str] = {}
@@ -105,6 +107,7 @@ class ReleaseController:
         if update.new is None or records.is_finished(release):
             self._executions.pop(uid, None)
             self._evaluator.forget(uid)
+            self._maintained_at.pop(key, None)
             multimaps.discard(self._unfinished, key.namespace, (key.name, uid))
         else:
             self._unfinished.setdefault(key.namespace, set()).add((key.name, uid))
@@ -165,6 +168,11 @@ class ReleaseController:
         decision = self._advance(view, releases, now)
         if decision.actions or decision.deferred or decision.calls:
             return decision
+        if not all(records.is_finished(entry.message) for entry in releases):
+            # Each pod of a release changes the Application's status.
+            if now < (due_at := self._maintained_at.get(key, -POLL_S) + POLL_S):
+                return Decision(requeue_at=_earliest(decision.requeue_at, due_at))
+            self._maintained_at[key] = now
         maintenance = self._maintain(view, key, releases, now)
         return Decision(maintenance.actions, _earliest(decision.requeue_at, maintenance.requeue_at))
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from operator import countOf
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
@@ -52,6 +53,8 @@ if TYPE_CHECKING:
 
 SITES_MAX = 5000
 """The most Ingresses whose answers are remembered. Those that were visited longest ago go first."""
+DIAGNOSES_PER_S = 10
+"""How many of the Deployments that a release is rolling out are diagnosed in a second, in turns."""
 _ABORTED = "aborted on request"
 
 _Application = tuple[str, tuple[str, str]]
@@ -90,6 +93,8 @@ class _ReleaseMemory:
     """Those of each workload."""
     examined: dict[ObjectName, WorkloadExamination] = field(default_factory=dict)
     """The last examination of each workload that it has written or awaits."""
+    diagnosed_at: dict[ObjectName, int] = field(default_factory=dict)
+    """The second in which each Deployment has last had its turn."""
     progressed_at: float = 0.0
     """When it last waited for something other than the dependencies of its workloads."""
     looks_good: bool = False
@@ -266,6 +271,9 @@ class _Evaluation:
         last = self._memory.examined.get(key)
         if last is not None and last.holds(self._view, entry, self._since, self._now):
             return last
+        return self._examine_anew(key, entry)
+
+    def _examine_anew(self, key: ObjectName, entry: CacheEntry) -> WorkloadExamination:
         services = self._services.get(key, [])
         return WorkloadExamination(self._view, entry, services, self._since, self._now)
 
@@ -317,6 +325,8 @@ class _Evaluation:
         examined: dict[ObjectName, WorkloadExamination],
     ) -> StepResult | None:
         """Return the result if one of the objects that are not ready never will be."""
+        rolling = [key for key in pending if key in examined and examined[key].is_rolling]
+        turns = self._take_turns(rolling)
         for key in pending:
             subject, entry = f"{key[0].lower()}/{key[1]}", self._get(key)
             if entry is None:
@@ -327,8 +337,10 @@ class _Evaluation:
                 cause, is_final = self._rejection(entry)
                 if is_final:
                     return result._replace(failure=f"{subject} failed: {cause}")
-            elif cause := examined[key].failure:
-                return _failed(result, examined[key].workload, cause)
+            elif key in turns or not examined[key].is_rolling:
+                fresh = self._examine_anew(key, entry) if key in turns else examined[key]
+                if fresh.failure:
+                    return _failed(result, fresh.workload, fresh.failure)
         held = [examined[key] for key in pending if key in examined]
         if not held or not all(each.is_held for each in held):
             self._memory.progressed_at = self._now
@@ -337,6 +349,15 @@ class _Evaluation:
             cause = f"it is still {dependencies.waiting_message(first.entry.message)}"
             return _failed(result, first, cause)
         return None
+
+    def _take_turns(self, rolling: Sequence[ObjectName]) -> list[ObjectName]:
+        """Return the Deployments to diagnose now: none twice in a second, and the oldest first."""
+        last, second = self._memory.diagnosed_at, int(self._now)
+        left = DIAGNOSES_PER_S - countOf(last.values(), second)
+        due = (key for key in rolling if last.get(key) != second)
+        turns = sorted(due, key=lambda key: last.get(key, 0))[:left]
+        last.update(dict.fromkeys(turns, second))
+        return turns
 
     def _check_site(
         self, result: StepResult, released: dict[ObjectName, ReleasedWorkload]

@@ -1,8 +1,9 @@
 """Examines one workload of a release, and knows for how long the result holds (I22).
 
 An examination remembers what it has read from the cluster. It holds while all of that is unchanged,
-and until the clock's next second, in which a time limit may pass. A ready workload has no such
-limit. A pod's event therefore ends only the examinations that have read that pod.
+and until the clock's next second, in which a time limit may pass. A pod's event therefore ends only
+the examinations that have read that pod. Time alone changes little about a workload that is ready,
+and nothing but the `failure` of one that is rolling out.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -26,7 +27,7 @@ from holdfast.applications.controller.released_workloads import ReleasedWorkload
 from holdfast.applications.model import kinds
 from holdfast.control.features.rollouts import pod_checks
 from holdfast.control.planning import workloads
-from holdfast.control.planning.diagnosis import pod_states
+from holdfast.control.planning.diagnosis import pod_states, revisions
 from holdfast.control.planning.diagnosis.context import GRACE_S, DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.pod_problems import status_problem
@@ -114,17 +115,29 @@ class WorkloadExamination:
         self._crashes: list[ContainerCrash] | None = None
 
     def holds(self, view: ClusterView, entry: CacheEntry, since: float, now: float) -> bool:
-        """Return whether a new examination would have the same results."""
+        """Return whether a new examination would have the same results.
+
+        That does not cover the `failure` of a workload that `is_rolling`.
+        """
         if entry is not self.workload.entry or since != self._since:
             return False
-        is_recent = int(now) == int(self._now) or (
-            self._now < now < self._now + SETTLED_S and self._is_settled()
-        )
+        is_recent = int(now) == int(self._now) or (self._now < now and self._outlasts(now))
         return is_recent and self._view.is_current(view)
 
-    def _is_settled(self) -> bool:
-        """Return whether it was found to be ready and without crashes, which time cannot end."""
-        return bool(self._is_ready) and self._crashes == []
+    def _outlasts(self, now: float) -> bool:
+        """Return whether the time until `now` cannot have changed what was found."""
+        is_settled = bool(self._is_ready) and now < self._now + SETTLED_S
+        return self._crashes == [] and (is_settled or self.is_rolling)
+
+    @cached_property
+    def is_rolling(self) -> bool:
+        """Whether a Deployment's own status says that it is not ready, which needs no diagnosis."""
+        workload = self.workload
+        return not workload.is_job and (
+            not workload.is_current
+            or revisions.has_failed(workload.entry)
+            or bool(revisions.progress_of(workload.entry))
+        )
 
     def crashes(self, watch: CrashWatch, release: ApplicationReleaseStatus) -> list[ContainerCrash]:
         """Return the last crash of each new container."""
@@ -141,10 +154,9 @@ class WorkloadExamination:
 
     def _check_readiness(self) -> bool:
         entry = self.workload.entry
-        is_current = self.workload.is_job or (
-            self.workload.is_current and not configuration.record_of(entry.message).error
-        )
-        if not is_current:
+        if self.is_rolling or (
+            not self.workload.is_job and configuration.record_of(entry.message).error
+        ):
             return False
         diagnosis = self._diagnose(entry)
         return not diagnosis.progress and diagnosis.obstacle() is None

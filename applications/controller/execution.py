@@ -92,6 +92,8 @@ class ExecutionMemory:
     """Whether the rollback writes one object at a time, in order to find one that is rejected."""
     retry_at: float = 0.0
     """When a rejected write of the rollback is tried again, or 0."""
+    reported_at: int = 0
+    """The second in which the status last got a new list of what the step waits for."""
 
 
 class Execution:
@@ -316,7 +318,11 @@ class Execution:
         waited_s = self._now - max(ends_at, self._since)
         if waited_s >= STEP_MARGIN_S and waited_s >= STEP_MARGIN_S + self._start_s(step.awaited):
             return self._fail(f"it has taken too long: {result.waiting}", result, status)
-        set_message(status, result.waiting)
+        # The list changes with each service, and each write has the whole description.
+        if not (status.message and result.waiting) or self._memory.reported_at != int(self._now):
+            set_message(status, result.waiting)
+            if status.message != self._status.message:
+                self._memory.reported_at = int(self._now)
         return self._progress(status)
 
     def _has_begun(self, step: PlannedStep) -> bool:

@@ -7,11 +7,14 @@ import pytest
 from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease
 from holdfast.applications import compiler
 from holdfast.applications.controller import released_workloads
+from holdfast.applications.controller.evaluation import DIAGNOSES_PER_S
 from holdfast.applications.model import stored_variables
 from holdfast.applications.model.observation import ObservedApplication
 from holdfast.applications.model.records import ReleaseBasis, ReleasePhase
 from holdfast.applications.planner import planner
 from holdfast.applications.planner.compile_cache import CompileCache
+from holdfast.control.planning.diagnosis import owners
+from tests.applications.watched import WatchedShop, service
 from tests.support.releases import Shop, describe
 
 
@@ -92,3 +95,29 @@ async def test_a_pod_s_event_examines_only_its_own_service(monkeypatch):
     assert shop.status(name).message == "waiting for deployment/s1" and {*examined} == {"s1"}
     await shop.world.wait(1)
     assert {*examined} == {"s1"}
+
+
+async def stalled(count):
+    """Return a shop whose release has started this many services, of which none is ready."""
+    shop = await WatchedShop.create()
+    await shop.deploy({f"s{index}": service("app:1") for index in range(count)})
+    for index in range(count):
+        await shop.set_ready(f"s{index}", False)
+    return shop
+
+
+async def test_a_release_diagnoses_a_few_services_in_a_second():
+    shop, diagnosed = await stalled(DIAGNOSES_PER_S + 5), []
+
+    def note(frame, event, _):
+        if event == "call" and frame.f_code is owners.diagnose_replicated.__code__:
+            diagnosed.append(frame.f_locals["entry"].key.name)
+
+    sys.setprofile(note)
+    try:
+        await shop.world.wait(1)
+        assert len(diagnosed) == DIAGNOSES_PER_S
+        await shop.world.wait(1)
+    finally:
+        sys.setprofile(None)
+    assert len({*diagnosed}) == DIAGNOSES_PER_S + 5

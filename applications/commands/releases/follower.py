@@ -18,7 +18,7 @@ from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects import run_states
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
-from holdfast.applications.commands.releases import data_offers, release_display, release_text
+from holdfast.applications.commands.releases import release_display, release_text
 from holdfast.applications.commands.releases.release_display import (
     DONE,
     READY,
@@ -52,6 +52,8 @@ WRITES_S = 30.0
 """How long to wait for the leader to take a step, or to take it back, whatever the timeout."""
 LIVE_S = 10.0
 """How long a user at a terminal waits while the cluster watches a release that is live."""
+ASK_S_PER_OBJECT = 0.03
+"""How long the states of a step's workloads are shown before the cluster is asked again."""
 FAILURE_LOG_LINES = 50
 """How much of a failure's log is shown. Ruby, Java and Node print the stack after the error."""
 
@@ -132,6 +134,7 @@ class ReleaseFollower:
         self._begun = self._ended = 0  # the numbers of steps that have been reported so
         self._noted: set[str] = set()
         self._pending: waiting.Results = {}
+        self._ask_at = 0.0  # when `_pending` is outdated
         self._stopped: set[ObjectName] = set()  # the Deployments that the step leaves without pods
         self._log: CommandLog | None = None
 
@@ -279,7 +282,7 @@ class ReleaseFollower:
                 self._begun = index + 1
                 await self._begin(step)
             if self._ended <= index < ended:
-                self._ended, self._pending = index + 1, {}
+                self._ended, self._pending, self._ask_at = index + 1, {}, 0.0
                 await self._end(step)
         if status.phase in FAILING and self._log is not None and "log" not in self._noted:
             self._noted.add("log")
@@ -362,8 +365,10 @@ class ReleaseFollower:
             self._lines.show(title, {self.subject: status.message} if status.message else {})
         elif status.phase == ReleasePhase.RELEASING and records.is_written(self.release):
             step = status.steps[status.step]
-            if awaited := [awaited_object(self._application, key) for key in _awaited_in(step)]:
+            awaited = [awaited_object(self._application, key) for key in _awaited_in(step)]
+            if awaited and (now := asyncio.get_running_loop().time()) >= self._ask_at:
                 self._pending = await waiting.pending_now(self._client, awaited, waited_s)
+                self._ask_at = now + ASK_S_PER_OBJECT * len(awaited)
             self._lines.show(f"{self.subject} {elapsed}", self._states(step, waited_s))
         else:
             states = {"preparing": status.message} if status.message else {}
@@ -433,6 +438,8 @@ class ReleaseFollower:
                 "If a database already has a new password, release it now:"
                 f" holdfast app set --apply {application.flags}"
             )
+        from holdfast.applications.commands.releases import data_offers
+
         if is_taken_back and data_offers.ran_after_backup(release):
             lines.append(
                 f"Its release command may have changed data, which the backup {status.backup} has"

@@ -25,7 +25,7 @@ from holdfast.api.crd.kind import CustomKind
 from holdfast.api.kinds import Kind
 from holdfast.api.managedfields import derived, owners
 from holdfast.api.managedfields.shapes import shape_of
-from holdfast.api.messages import copy_of
+from holdfast.api.objects.release_marks import RELEASES
 from holdfast.control.fieldmanager import apply, updater
 from holdfast.control.fieldmanager.updater import FieldWriter
 from holdfast.control.registry.drafts import RequestContext
@@ -35,7 +35,7 @@ TRACKED_BYTES_MAX = 256 << 10
 """In an object larger than this, a second manager's write does not start tracking, because the
 field sets could push the object over the size limit.
 """
-_SHARED_BY_CLUSTER = frozenset(("events", "nodes", "pods"))
+_SHARED_BY_CLUSTER = frozenset(("events", "nodes", "pods", RELEASES))
 """Resources that several system components write at high rates. Their writes start no tracking."""
 
 
@@ -120,25 +120,11 @@ def _owners_after(
         trees = [tree_of(message, kind) for message in (old, new)]
         states = [{"status": tree["status"]} if "status" in tree else {} for tree in trees]
     elif subresource == "status":
-        states = [{"status": codec.to_json(each)} for each in _differences(old.status, new.status)]
+        states = [{"status": codec.to_json(message.status)} for message in (old, new)]
     else:
         states = [tree_of(message, kind) for message in (old, new)]
     writer = writer_of(kind, context, subresource)
     return updater.update_owners(states[0], states[1], field_owners, writer, shape_of(kind))
-
-
-def _differences(old: Any, new: Any) -> tuple[Any, Any]:
-    """Return two statuses without the fields that are equal, whose owners stay as they are.
-
-    A release's status has a whole application, which takes long to convert.
-    """
-    old_fields, new_fields = dict(old.ListFields()), dict(new.ListFields())
-    old, new = copy_of(old), copy_of(new)
-    for field in old_fields.keys() & new_fields.keys():
-        if old_fields[field] == new_fields[field]:
-            old.ClearField(field.name)
-            new.ClearField(field.name)
-    return old, new
 
 
 def _owners_before(sent_entries: list[Any], old: Any, kind: Kind) -> owners.FieldOwners:
