@@ -11,7 +11,6 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api import identity, users
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationOverrides,
     ApplicationRelease,
@@ -20,7 +19,6 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ReleaseOptions,
 )
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
 from holdfast.api.objects import cron_jobs
 from holdfast.applications.model import descriptions, names, objects, records
 from holdfast.applications.model.descriptions import Description
@@ -37,7 +35,6 @@ if TYPE_CHECKING:
 
 DEPLOY_SUMMARY, UP_SUMMARY = "deploy", "compose up"
 """The summaries of the releases that the two commands request."""
-_REDIRECT = NGINX_PREFIX + "permanent-redirect"
 
 
 def describing(
@@ -166,6 +163,8 @@ async def check_idle(application: ApplicationClient) -> None:
 
 def author_of(release: ApplicationRelease) -> str:
     """Return the name of a release's author, in the form that `user add` was given."""
+    from holdfast.api import identity, users
+
     prefix = identity.for_service_account(users.HOME, "").name
     return release.spec.author.username.removeprefix(prefix) or "<unknown>"
 
@@ -185,8 +184,11 @@ def failed_workload(release: ApplicationRelease) -> ObjectName | None:
 
 def hosts_in(live: Mapping[ObjectName, UnknownObject]) -> dict[str, str]:
     """Return each host with the URL to which it redirects, or with "" if it is served."""
+    from holdfast.api.features.gateway.ingress.annotations import NGINX_PREFIX
+
+    redirect = NGINX_PREFIX + "permanent-redirect"
     return {
-        rule.host: live[key].metadata.annotations.get(_REDIRECT, "").partition("$")[0]
+        rule.host: live[key].metadata.annotations.get(redirect, "").partition("$")[0]
         for key in sorted(live)
         if key[0] == "Ingress"
         for rule in live[key].spec.rules

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-import re
 from collections.abc import AsyncIterator, Sequence
 from typing import TYPE_CHECKING
 
@@ -18,6 +17,7 @@ from holdfast.api.objects.rollouts import RevisionPhase
 from holdfast.api.rpc.v1 import resources_pb2 as wire
 from holdfast.applications.commands.app.selection import changing_application
 from holdfast.applications.commands.projects import completers
+from holdfast.applications.commands.projects.replica_counts import parse_counts
 from holdfast.applications.operations import lifecycle
 from holdfast.applications.operations.lifecycle import LifecycleEvent
 from holdfast.cli import waits
@@ -149,19 +149,6 @@ async def start(application: ApplicationClient, wanted: Sequence[str], timeout: 
     """Start the stopped services, or all, with the pods that they had and what they depend on."""
     async with _progress(application, timeout) as progress:
         await lifecycle.start(application, wanted, progress)
-
-
-def parse_counts(
-    _context: click.Context, _parameter: click.Parameter, words: Sequence[str]
-) -> dict[str, int]:
-    """Parse words of the form SERVICE=NUMBER."""
-    counts: dict[str, int] = {}
-    for word in words:
-        if not (match := re.fullmatch("([^=]+)=([0-9]{1,9})", word)):
-            raise click.UsageError(f'"{word}" is not SERVICE=NUMBER, such as web=3')
-        if counts.setdefault(match[1], int(match[2])) != int(match[2]):
-            raise click.UsageError(f"{match[1]} is given two numbers")
-    return counts
 
 
 @click.command("scale")

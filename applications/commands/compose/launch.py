@@ -18,22 +18,13 @@ from holdfast.applications.commands.compose import snapshots, starts
 from holdfast.applications.commands.images import progress
 from holdfast.applications.commands.projects import project_lookup, targets
 from holdfast.applications.commands.projects.files import LocalFiles
-from holdfast.applications.commands.releases import (
-    dry_runs,
-    follower,
-    following,
-    preparation,
-    startup,
-)
+from holdfast.applications.commands.releases import follower, following, preparation, startup
 from holdfast.applications.commands.releases.release_flags import ChangeOptions
 from holdfast.applications.compose import loader
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.model import names, overrides
 from holdfast.applications.model.records import ServiceAction
 from holdfast.applications.operations import client as applications
-from holdfast.applications.operations import lifecycle as operations
-from holdfast.applications.operations import removal
-from holdfast.applications.operations.lifecycle import LifecycleOptions
 from holdfast.cli import confirmation
 from holdfast.cli.apply import waiting
 from holdfast.cli.progress import StatusLine
@@ -117,8 +108,6 @@ async def release(
     options: UpOptions,
 ) -> Launch:
     """Build and write the selected services. A dry run exits instead of writing."""
-    from holdfast.applications.commands.compose import teardown
-
     await _check_no_override(cluster, project)
     scaled = project.scaled(options.scale)
     scaled.check_container_names([name for name in selected if name not in options.dormant])
@@ -134,6 +123,8 @@ async def release(
     )
     _check_single_writers(project, request.spec.description, options.scale)
     if options.dry_run:
+        from holdfast.applications.commands.releases import dry_runs
+
         await dry_runs.show(cluster, request, ChangeOptions(0, dry_run="client"))
         raise click.exceptions.Exit(0)
     before = await snapshots.read(cluster)
@@ -143,14 +134,18 @@ async def release(
     if kept:
         request.spec.options.services.extend(sorted({*source.selected} - {s.name for s in kept}))
     if not settings.keepOrphans:
+        from holdfast.applications.commands.compose import teardown
+
         await teardown.remove_ended_one_offs(cluster, before)
-    await _renew_volumes(cluster, before, options)
+    if options.renewed:
+        await _renew_volumes(cluster, before, options)
     outcome = None
     if request.spec.options.services or not kept:
         outcome = await _carry_out(cluster, request, before, options)
     elif not settings.keepOrphans:
         await teardown.remove_orphans(cluster, before, project)
-    await _resume(cluster, kept, options)
+    if kept and not options.no_start:
+        await _resume(cluster, kept, options)
     # The description in effect has changed, and with it the numbers of replicas.
     current = await applications.locate(
         cluster.client, cluster.namespace, cluster.name, is_site=False
@@ -233,6 +228,8 @@ async def _carry_out(
     cluster: ApplicationClient, request: ReleaseRequest, before: ProjectSnapshot, options: UpOptions
 ) -> ReleaseOutcome:
     if options.grace_s is not None:
+        from holdfast.applications.operations import lifecycle as operations
+
         plan = await cluster.preview(request)
         changed = {each.name for each in plan.services if each.action != ServiceAction.UNCHANGED}
         leaving = [each for each in before.services if each.name in changed]
@@ -251,12 +248,12 @@ async def _resume(
     cluster: ApplicationClient, kept: Sequence[DeployedService], options: UpOptions
 ) -> None:
     """Scale and start services as they are, whatever the files say now."""
-    if options.no_start:
-        return
+    from holdfast.applications.operations import lifecycle as operations
+
     kept = [each for each in kept if each.name not in options.dormant]
     counts = {each.name: options.scale[each.name] for each in kept if each.name in options.scale}
     if idle := [each.name for each in kept if each.is_idle and each.name not in counts]:
-        await operations.start(cluster, idle, options=LifecycleOptions(like_docker=True))
+        await operations.start(cluster, idle, options=operations.LifecycleOptions(like_docker=True))
     if counts:
         await operations.scale(cluster, counts)
 
@@ -265,9 +262,10 @@ async def _renew_volumes(
     cluster: ApplicationClient, before: ProjectSnapshot, options: UpOptions
 ) -> None:
     from holdfast.applications.commands.compose import teardown
+    from holdfast.applications.operations import removal
 
     labels = set(map(names.label_value, options.renewed))
-    if not (claims := await removal.anonymous_volumes(cluster, labels) if labels else []):
+    if not (claims := await removal.anonymous_volumes(cluster, labels)):
         return
     if await project_lookup.is_deployed(cluster):
         listed = ", ".join(each.reference for each in claims)

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from holdfast.applications.commands.app.lifecycle import parse_counts
 from holdfast.applications.commands.compose import invocation
 from holdfast.applications.commands.images import builds
 from holdfast.applications.commands.projects import completers, targets
 from holdfast.applications.commands.projects.files import LocalFiles
+from holdfast.applications.commands.projects.replica_counts import parse_counts
 from holdfast.applications.commands.releases import bind_flags, release_flags
 from holdfast.cli import confirmation
 from holdfast.cli.session import ClusterTarget, WarningPrinter

@@ -18,13 +18,11 @@ from holdfast.applications.commands.images import (
     progress,
     pull_policies,
 )
-from holdfast.applications.commands.images.builder import open_builder
 from holdfast.applications.commands.images.pull_policies import BuildableService, ImageStep
 from holdfast.applications.compose import processes
 from holdfast.applications.compose.description import BuiltImage
 from holdfast.applications.compose.errors import located
 from holdfast.applications.model import build_arguments, names
-from holdfast.cli.features.images import publisher
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
@@ -33,6 +31,7 @@ if TYPE_CHECKING:
     from holdfast.applications.compose.projects import ComposeProject
     from holdfast.applications.model.descriptions import Description
     from holdfast.applications.operations.client import ApplicationClient
+    from holdfast.cli.features.images.publisher import BuildRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +168,9 @@ class ProjectImages:
 
     async def build(self, wanted: Sequence[str], running: ApplicationSpec) -> dict[str, BuiltImage]:
         """Build services after those that are their contexts, and store the wanted ones."""
+        from holdfast.applications.commands.images.builder import open_builder
+        from holdfast.cli.features.images import publisher
+
         project, options = self._project, self._options
         self.check(wanted)
         program, previous = (
@@ -204,7 +206,7 @@ class ProjectImages:
 
     def _request(
         self, program: str, name: str, platform: str, twins: Sequence[str]
-    ) -> publisher.BuildRequest:
+    ) -> BuildRequest:
         options = self._options
         request = builds.request_of(
             program,

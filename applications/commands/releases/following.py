@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import click
 
 from holdfast.api.errors import ApiError
-from holdfast.applications.commands.releases import dry_runs, release_text, serving
+from holdfast.applications.commands.releases import release_text
 from holdfast.applications.commands.releases.follower import (
     FollowGoal,
     ReleaseFollower,
@@ -65,6 +65,8 @@ async def change(
     if options.message:
         request.spec.message = options.message
     if options.dry_run:
+        from holdfast.applications.commands.releases import dry_runs
+
         await dry_runs.show(application, request, options)
         return
     goal = FollowGoal.LIVE if options.is_text and _is_interactive() else FollowGoal.ENDED
@@ -186,10 +188,14 @@ async def _see_through(
         click.echo(f"{follower.subject} {state}, and continues in the cluster.", err=True)
         click.echo(f"To wait for its result: {follower.wait_command}", err=True)
         return (), ""
+    from holdfast.applications.commands.releases import serving
+
     # The role `view`, which may wait for a release, may not list Secrets.
     found = await application.objects(API_VERSIONS if options.manifests else serving.KINDS)
     live = {key: found[key] for key in _objects_of(follower.requested) if key in found}
     if options.manifests is not None:
+        from holdfast.applications.commands.releases import dry_runs
+
         dry_runs.print_objects(application, map(objects.tree_of, live.values()), options)
     # Only a deploy answers for all of the application. A later release may have changed that.
     spec = follower.requested.spec

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import Reason, tolerating
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.model import descriptions, handovers, names, objects, records
+from holdfast.applications.model.service_workloads import ServiceWorkload, template_of
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 def written(observed: ObservedApplication) -> dict[str, bool]:
     """Return the paths of nodes that an application writes to, and whether pods do so now."""
-    trees = observed.live.values()
+    trees = _with_host_paths(observed)
     in_use = _written_paths(filter(objects.has_pods, trees))
     return {str(path): path in in_use for path in _written_paths(trees)}
 
@@ -37,7 +38,7 @@ async def check_single_writer(
     """
     writers = descriptions.volume_writers(spec)
     written = (v.hostPath.path for v in spec.volumes if v.HasField("hostPath") and writers[v.name])
-    added = set(map(PurePosixPath, written)) - _written_paths(observed.live.values())
+    added = set(map(PurePosixPath, written)) - _written_paths(_with_host_paths(observed))
     wanted = sorted(path for path in added if path.is_relative_to(directory))
     if not wanted:
         return
@@ -55,6 +56,18 @@ async def check_single_writer(
                 f'the project already writes to {path} from the namespace "{namespace}":'
                 " use a named volume, or deploy from a copy of the folder",
             )
+
+
+def _with_host_paths(observed: ObservedApplication) -> list[Tree]:
+    """Return the application's workloads that mount a path of their nodes."""
+    return [
+        objects.tree_of(each)
+        for each in observed.own.values()
+        if isinstance(each, ServiceWorkload)
+        if any(
+            volume.volumeSource.HasField("hostPath") for volume in template_of(each).spec.volumes
+        )
+    ]
 
 
 def _written_paths(trees: Iterable[Tree]) -> set[PurePosixPath]:

@@ -17,7 +17,7 @@ from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
 from holdfast.applications.commands.projects import commits
-from holdfast.applications.model import objects, previews, privileges, records, request_errors
+from holdfast.applications.model import objects, privileges, records, request_errors
 from holdfast.applications.model.service_workloads import template_of
 from holdfast.applications.operations import operations
 
@@ -126,6 +126,8 @@ async def _check_pod_security(
     """
     quiet = application.client.managed_by(application.client.manager)
     quiet.warned, rejections = None, {}
+    from holdfast.applications.model import previews
+
     for planned in (each for each in plan.objects if each.HasField("service")):
         change = previews.change_of(planned)
         before, after = change.before, change.after

@@ -16,7 +16,6 @@ from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 from holdfast.applications.commands.releases import release_text
 from holdfast.applications.operations.client import RETRY_S, TRANSIENT
-from holdfast.cli import streams
 from holdfast.cli.output import diagnosis
 from holdfast.system.process import concurrency
 from holdfast.system.process.concurrency import cancel_and_wait
@@ -137,6 +136,8 @@ class CommandLog:
         # A time in seconds is too coarse to resume at, so the search repeats a few lines.
         request.since_time = max(request.since_time, self._position[0] / 1e9 - 1)
         position = (0, 0)
+        from holdfast.cli import streams
+
         async with contextlib.aclosing(streams.search_logs(self._client, request)) as replies:
             async for reply in replies:
                 lines, position = unseen_lines(reply.lines, position, self._position)

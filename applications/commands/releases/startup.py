@@ -34,7 +34,6 @@ from holdfast.applications.compose.reading import HostFlags
 from holdfast.applications.compose.value_rule import Disagreement, ValueAnswer
 from holdfast.applications.model import names, placement
 from holdfast.applications.model.facts import CompileFacts
-from holdfast.cli.features.backups import team_backups
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Node
@@ -123,6 +122,8 @@ class ProjectSource:
         spec = self.describe(state)[0].spec
         await host_paths.check_single_writer(application, spec, self.directory, state.observed)
         if any(service.backup for service in spec.services) and not is_dry_run:
+            from holdfast.cli.features.backups import team_backups
+
             with located("x-holdfast.backup"):
                 await team_backups.require_offer(application.client, application.namespace)
         self._check_nodes("--bind-node", self._options.bind_nodes)

@@ -11,7 +11,6 @@ from __future__ import annotations
 import json
 import posixpath
 import re
-import tomllib
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
@@ -75,6 +74,8 @@ def _bound(reading: ProjectReading, mount: Tree, path: PurePosixPath) -> dict[st
 
 def _parse(files: dict[str, bytes]) -> dict[str, str]:
     settings: dict[str, str] = {}
+    import tomllib
+
     for path, data in sorted(files.items()):
         try:
             if path.endswith(".toml"):

@@ -15,7 +15,7 @@ import pytest
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.errors import ApiError
-from holdfast.applications.commands.images import folder_images
+from holdfast.applications.commands.images import folder_archives
 from holdfast.applications.compose import folders
 from holdfast.applications.compose.description import DescribeOptions
 from holdfast.applications.compose.folders import PackedFolder
@@ -414,7 +414,7 @@ def test_an_archive_has_the_files_that_its_tag_stands_for(
     (releases.directory / "d/link").symlink_to("/etc/passwd")
     releases.deploy(web=["./d:/d:rw"])
     path, platforms = tmp_path / "image.tar", ["linux/amd64", "linux/arm64"]
-    folder_images.write_archive(releases.seed(), "x:1", platforms, path)
+    folder_archives.write_archive(releases.seed(), "x:1", platforms, path)
     with open_archive(path) as archive:
         assert [image.platform for image in archive.images] == platforms
         with tarfile.open(fileobj=archive.open(archive.images[0].layers[0][1])) as layer:
@@ -424,4 +424,4 @@ def test_an_archive_has_the_files_that_its_tag_stands_for(
     assert (members["files/link"].linkname, members["files/open/a"].size) == ("/etc/passwd", 4)
     releases.write({"d/open/a": "more"})
     with pytest.raises(ApiError, match="open/a has changed meanwhile"):
-        folder_images.write_archive(releases.seed(), "x:1", platforms, path)
+        folder_archives.write_archive(releases.seed(), "x:1", platforms, path)

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.applications.commands.app.lifecycle import parse_counts
 from holdfast.applications.commands.compose import invocation, service_lifecycle, service_selection
 from holdfast.applications.commands.projects import completers, targets
 from holdfast.applications.commands.projects.project_targets import ProjectUse
+from holdfast.applications.commands.projects.replica_counts import parse_counts
 from holdfast.applications.model import names
 from holdfast.applications.operations import lifecycle as operations
 
