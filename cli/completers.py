@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.errors import ApiError
-from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -94,6 +93,7 @@ def _names(context: click.Context, word: str, prefix: str = "") -> list[str]:
     """List the object names of a type, in the namespace that the command line selects so far."""
     from holdfast.cli import session
     from holdfast.cli.input import discovery
+    from holdfast.system.process import concurrency
 
     target = session.target_of(context)
     names: list[str] = []

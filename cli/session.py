@@ -10,7 +10,6 @@ An ApiError propagates to `cli.main`, which prints it.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import functools
 import os
@@ -26,8 +25,6 @@ from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers
 from holdfast.cli.input import discovery
-from holdfast.cli.progress import StatusLine
-from holdfast.system.process.concurrency import in_background
 from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
@@ -251,6 +248,7 @@ def run(
 
     `manager` is the field manager of the writes, such as "kubectl-edit".
     """
+    import asyncio
 
     async def with_client() -> _Result:
         async with connect(target, manager) as client:
@@ -263,18 +261,26 @@ def run(
 async def connect(target: ClusterTarget, manager: str = "") -> AsyncIterator[Client]:
     """Yield the client that `run` uses. Call this only for a second cluster."""
     from holdfast.api.client import Client
-    from holdfast.api.values import traceparent
+    from holdfast.system.process.concurrency import in_background
 
     endpoint = target.endpoint
     _warn_of_expiry(endpoint.certificate_pem or b"")
-    parent = traceparent.parse(os.environ.get("TRACEPARENT", ""))
-    metadata = (parent.header,) if parent else ()
-    async with Client.connect(endpoint, manager, metadata) as client:
+    async with Client.connect(endpoint, manager, _trace_metadata()) as client:
         client.warned = WarningPrinter().warn
         async with in_background(show_connecting(client)):
             if endpoint.impersonation:
                 await review_self(client)  # Fails on servers that would ignore impersonation.
             yield client
+
+
+def _trace_metadata() -> tuple[tuple[str, str], ...]:
+    """Return the header that continues the trace in $TRACEPARENT, if that names one."""
+    if not (text := os.environ.get("TRACEPARENT")):
+        return ()
+    from holdfast.api.values import traceparent
+
+    parent = traceparent.parse(text)
+    return (parent.header,) if parent else ()
 
 
 @functools.cache  # A command may connect several times.
@@ -344,6 +350,8 @@ async def review_self(client: Client) -> Any:
 
 async def show_connecting(client: Client) -> None:
     """Show a status line until the server first responds."""
+    from holdfast.cli.progress import StatusLine
+
     async with StatusLine(f"waiting for the control node at {client.address}"):
         await client.heard()
 

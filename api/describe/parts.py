@@ -13,7 +13,8 @@ from google.protobuf.message import Message
 
 from holdfast.api.describe.layout import NONE, DescribeTable, Fields, key_value_lines
 from holdfast.api.kinds import cells
-from holdfast.api.objects import dependencies, owners
+from holdfast.api.kinds.columns import waiting
+from holdfast.api.objects import owners
 from holdfast.api.objects.labels import LAST_APPLIED
 
 VALUE_SHOWN_MAX = 140
@@ -54,7 +55,7 @@ def labels_and_annotations(message: Any) -> Fields:
     annotations = [
         (key, value if len(value) <= VALUE_SHOWN_MAX else value[:VALUE_SHOWN_MAX] + "…")
         for key, value in message.metadata.annotations.items()
-        if key not in (LAST_APPLIED, dependencies.STATUS)
+        if key not in (LAST_APPLIED, waiting.STATUS)
     ]
     return [
         ("Labels", key_value_lines(message.metadata.labels.items())),
@@ -64,6 +65,10 @@ def labels_and_annotations(message: Any) -> Fields:
 
 
 def _dependency_fields(message: Any) -> Fields:
+    if waiting.STATUS not in message.metadata.annotations:
+        return []
+    from holdfast.api.objects import dependencies
+
     if dependencies.status_of(message) is None or not (items := dependencies.of(message)):
         return []
     state = dependencies.waiting_message(message) or "not waiting"

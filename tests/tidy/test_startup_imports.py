@@ -109,6 +109,13 @@ def test_an_everyday_command_starts_with_few_modules(command: str) -> None:
     assert len(ours) <= COMMAND_MODULES_MAX[command], ours
 
 
+def test_the_list_of_commands_needs_no_event_loop() -> None:
+    script = "import sys, holdfast.cli.main as m; m.all_commands(); print(*sys.modules)"
+    assert (
+        "asyncio" not in subprocess.check_output([sys.executable, "-c", script], text=True).split()
+    )
+
+
 def _top_level_imports(source: Source) -> set[str]:
     names: set[str] = set()
     for node in source.tree.body:
