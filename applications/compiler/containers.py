@@ -65,7 +65,7 @@ class SecretWords:
     def process_arguments(
         self, words: Sequence[str], texts: Sequence[str], variables: Mapping[str, bytes]
     ) -> list[str]:
-        """Return `arguments` for a process of a site, with as little of its shell as possible."""
+        """Return `arguments` for a line of a Procfile, with as little of its shell as possible."""
         if (*texts[:-1],) != shell_lines.SHELL:
             return self.arguments(words, texts)
         if (plain := shell_lines.words_of(texts[-1], variables)) is None:
@@ -82,15 +82,15 @@ class SecretWords:
 def compile_container(pod: PodDraft) -> None:
     """Fill in the container, and the fields of the pod that concern its process."""
     service, container = pod.service, pod.container
-    own_probe = service.healthCheck if service.HasField("healthCheck") else None
+    probe = service.healthCheck if service.HasField("healthCheck") else None
     container.MergeFrom(
         core.Container(
-            name=pod.compilation.name_of(pod.name),
+            name=pod.layout.object_name(pod.name),
             workingDir=service.workingDir or None,
             resources=service.resources if service.resources.ByteSize() else None,
-            readinessProbe=own_probe
-            if pod.compilation.is_site
-            else health_checks.probe_of(service),
+            readinessProbe=health_checks.probe_of(service)
+            if pod.layout.has_docker_health
+            else probe,
             lifecycle=service.lifecycle if service.lifecycle.ByteSize() else None,
             securityContext=service.securityContext if service.securityContext.ByteSize() else None,
             stdin=service.stdin or None,
@@ -177,7 +177,7 @@ def _set_variables(pod: PodDraft, words: SecretWords) -> None:
     compilation, container = pod.compilation, pod.container
     pod.variables = descriptions.variables_of(compilation.description, pod.name)
     compilation.count_output(sum(map(len, pod.variables.values())))
-    if compilation.facts.is_portable and not compilation.is_site:
+    if compilation.facts.is_portable and not pod.layout.variables_holder:
         for name, value in sorted(pod.variables.items()):
             container.env.add(name=name, value=escape(value.decode(errors="replace")) or None)
         return
@@ -191,18 +191,18 @@ def _set_variables(pod: PodDraft, words: SecretWords) -> None:
 
 
 def _add_variables_secret(pod: PodDraft, data: Mapping[str, bytes]) -> None:
-    compilation, is_site = pod.compilation, pod.compilation.is_site
-    name = names.variables_secret(compilation.spec.name if is_site else pod.container.name)
+    compilation, is_shared = pod.compilation, bool(pod.layout.variables_holder)
+    name = pod.layout.variables_secret(pod.name)
     # One that has become empty stays, so that the pod template need not change.
     exists = bool(data) or name in compilation.facts.secrets
     if exists:
-        origin = "the variables" if is_site else f"{pod.key}.environment"
-        secret = compilation.add(origin, name, core.Secret(data=data), pod.name, is_shared=is_site)
-        pod.secrets.append(secret)
-    if exists or is_site:
+        origin = "the variables" if is_shared else f"{pod.key}.environment"
+        secret = core.Secret(data=data)
+        pod.secrets.append(compilation.add(origin, name, secret, pod.name, is_shared=is_shared))
+    if exists or is_shared:  # A user may make the shared one later.
         reference = pod.container.envFrom.add().secretRef
         reference.localObjectReference.name = name
-        if is_site:
+        if is_shared:
             reference.optional = True
 
 
@@ -215,7 +215,7 @@ def _set_commands(pod: PodDraft, words: SecretWords) -> None:
         written = [[*map(templates.literal, texts)] for texts in expanded]
     entrypoint, command, check, post_start, pre_stop, hooks, _ = zip(written, expanded, strict=True)
     container.command.extend(words.arguments(*entrypoint))
-    if pod.compilation.is_site and not container.command:
+    if pod.layout.has_processes and not container.command:
         # `ingresses` sets PORT for a service that lacks it.
         is_served = pod.service.HasField("http") and not pod.service.http.passthrough
         variables = {**({"PORT": b"0"} if is_served else {}), **pod.variables}
@@ -224,7 +224,7 @@ def _set_commands(pod: PodDraft, words: SecretWords) -> None:
         container.args.extend(words.arguments(*command))
     if check[0]:
         container.readinessProbe.handler.exec.command[:] = map(escape, _exec(pod, words, *check))
-    elif not pod.compilation.is_site and (own := health_checks.inherited_command(pod.service)):
+    elif pod.layout.has_docker_health and (own := health_checks.inherited_command(pod.service)):
         container.readinessProbe.handler.exec.command[:] = map(escape, own)
     _add_hooks(pod, words, iter(zip(*hooks, strict=True)))
     if post_start[0]:

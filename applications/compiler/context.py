@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.meta.v1.meta_pb2 import LabelSelector
-from holdfast.applications.model import descriptions, names
+from holdfast.applications.model import descriptions, layouts, names
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
@@ -38,7 +38,7 @@ class Compilation:
         self.description = description
         self.facts = facts
         self.spec: ApplicationSpec = description.spec
-        self.is_site = self.spec.layout == descriptions.SITE
+        self.layout = layouts.of(self.spec)
         self.services = {service.name: service for service in self.spec.services}
         self.volumes = {volume.name: volume for volume in self.spec.volumes}
         self.sole_writers = set(descriptions.sole_writers(self.spec).values())
@@ -75,10 +75,6 @@ class Compilation:
         """Record that a key must change, and how. The compilation goes on, to find the others."""
         self.errors[f"{key}: {reason}"] = None
 
-    def name_of(self, service: str) -> str:
-        """Return the name of a service's container and workload."""
-        return descriptions.container_name(self.spec, service)
-
     def add(
         self,
         origin: str,
@@ -91,7 +87,8 @@ class Compilation:
         """Name, label and add an object, and return it or the one that `origin` added before.
 
         `origin` is the key that needs the object. It is refused if another key has taken the name.
-        The object has the label of `service`, and belongs to it unless `is_shared`.
+        The object belongs to `service` unless `is_shared`. It has the labels of that service's
+        pods, except where the application's own have the same key.
         """
         key = message.DESCRIPTOR.name, name
         if (other := self.origins.setdefault(key, origin)) != origin:
@@ -101,9 +98,9 @@ class Compilation:
             return earlier
         metadata = message.metadata
         metadata.name, metadata.namespace = name, self.facts.namespace
-        metadata.labels.update(descriptions.labels_of(self.spec))
-        if service and not self.is_site:
-            metadata.labels[names.SERVICE_LABEL] = names.label_value(service)
+        if service:
+            metadata.labels.update(self.layout.labels_of_pods(service))
+        metadata.labels.update(self.layout.labels)
         if service and not is_shared:
             self.owners[key] = service
         self.objects[key] = message
@@ -141,6 +138,11 @@ class PodDraft:
         return self.service.name
 
     @property
+    def layout(self) -> layouts.ApplicationLayout:
+        """The names and conventions of the application."""
+        return self.compilation.layout
+
+    @property
     def key(self) -> str:
         """The key of the service, for messages."""
         return f"services.{self.name}"
@@ -148,7 +150,7 @@ class PodDraft:
     @property
     def selector(self) -> dict[str, str]:
         """The labels of the pods that run the service."""
-        return descriptions.pod_labels(self.compilation.spec, descriptions.pod_of(self.service))
+        return self.layout.labels_of_pods(descriptions.pod_of(self.service))
 
     def warn(self, key: str, reason: str) -> None:
         """Record that a key of this service is not honored as written."""

@@ -42,7 +42,8 @@ def compile_hosts(pod: PodDraft) -> None:
     _set_readiness(
         pod, port, (pod.service.http.hosts if is_copy else http.hosts or pod.service.http.hosts)[0]
     )
-    backend = pod.name if compilation.is_site else names.object_name(pod.name, "http")
+    is_taken = descriptions.has_names(pod.service)  # by the Service of its own name
+    backend = names.object_name(pod.name, "http") if is_taken else container.name
     service_port = core.ServicePort(name=names.HTTP_PORT_NAME, port=exposure.HTTP_PORT)
     service_port.targetPort.type, service_port.targetPort.strVal = 1, names.HTTP_PORT_NAME
     spec = core.ServiceSpec(type="ClusterIP", ports=[service_port])
@@ -82,7 +83,7 @@ def _choose_port(pod: PodDraft) -> int:
     own = parse_port(pod.variables.get("PORT", b"").decode(errors="replace"))
     live, exposed = compilation.facts.ports.get(pod.container.name), service.resolvedImage.httpPort
     built = exposed if service.HasField("build") else 0
-    if not compilation.is_site:
+    if not pod.layout.keeps_port:
         declared = usual_port(published_ports.tcp_ports(service))
         return service.http.port or own or declared or built or live or exposed or DEFAULT_PORT
     port = service.http.port or live or own or exposed or DEFAULT_PORT
@@ -155,7 +156,8 @@ def _add_ingress(
     pod: PodDraft, name: str, backend: str, http: ServiceHttp, hosts: Sequence[str]
 ) -> networking.Ingress:
     compilation, ingress = pod.compilation, networking.Ingress()
-    if class_name := compilation.facts.ingress_class if compilation.is_site else gateway.CLASS_NAME:
+    default = compilation.facts.ingress_class
+    if class_name := default if pod.layout.uses_default_class else gateway.CLASS_NAME:
         ingress.spec.ingressClassName = class_name
     for host in hosts:
         _add_rule(ingress, host, backend, exposure.HTTP_PORT)

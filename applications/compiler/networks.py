@@ -1,4 +1,4 @@
-"""Compile the names, published ports and networks of a project's service.
+"""Compile the names, published ports and networks of a service.
 
 Each name is a Service without ports, through which every port works. Each network is a pod label,
 and a NetworkPolicy that admits the pods with that label.
@@ -35,7 +35,7 @@ def compile_network(pod: PodDraft) -> None:
         spec.dnsConfig.CopyFrom(service.pod.dnsConfig)
     if hostname := service.pod.hostname:
         setattr(spec, hostname_field(hostname), hostname)
-    if pod.compilation.is_site:
+    if not descriptions.has_names(service):
         return
     _add_names(pod)
     if service.networkMode == "host":
@@ -69,7 +69,7 @@ def _add_names(pod: PodDraft) -> None:
         elif _SERVICE_NAME.fullmatch(host):
             label = {names.ALIAS_LABEL_PREFIX + host: "true"}
             pod.labels |= label
-            alias = _name_service(pod, host, descriptions.labels_of(compilation.spec) | label)
+            alias = _name_service(pod, host, {**compilation.layout.pod_labels, **label})
             compilation.add(f'the alias "{host}"', host, alias, pod.name, is_shared=True)
         elif dns_service.is_alias(host) and len(irregular) < dns_service.ALIASES_MAX:
             irregular.append(host)
@@ -162,7 +162,7 @@ def _add_network(
     """Add a network's policy, and return the peer that selects its members."""
     label = {names.NETWORK_LABEL_PREFIX + names.label_value(network.sharedName): "true"}
     peer = networking.NetworkPolicyPeer(podSelector=selecting(label))
-    members = selecting(descriptions.labels_of(compilation.spec) | label)
+    members = selecting({**compilation.layout.pod_labels, **label})
     spec = networking.NetworkPolicySpec(podSelector=members, policyTypes=["Ingress"])
     getattr(spec.ingress.add(), "from").append(peer)
     name = names.object_name(compilation.spec.name, "network", network.name)

@@ -1,8 +1,8 @@
 """Split a description into parts that can be compiled on their own. Most parts are one service.
 
 Services are in one part if the objects of one depend on more of the other than its own settings:
-they share a pod, a name, a volume, a Secret of files or a node's path. A site is one part. If you
-let the compiler read something new of another service, add it here.
+they share a pod, a name, a volume, a Secret of files, a node's path or their variables. If you let
+the compiler read something new of another service, add it here.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -19,8 +19,8 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationValues,
 )
 from holdfast.api.messages import copy_of
-from holdfast.applications.model import descriptions, names, placement
-from holdfast.applications.model.descriptions import SITE, Description
+from holdfast.applications.model import descriptions, layouts, names, placement
+from holdfast.applications.model.descriptions import Description
 
 if TYPE_CHECKING:
     from holdfast.applications.model.facts import CompileFacts
@@ -40,7 +40,7 @@ class ApplicationPart(NamedTuple):
 def split(description: Description, facts: CompileFacts) -> Iterator[ApplicationPart]:
     """Yield the parts of a description that is defaulted and valid."""
     spec, window_s = description.spec, descriptions.stated_watch_s(description.spec)
-    if spec.layout == SITE:
+    if layouts.of(spec).variables_holder:
         yield ApplicationPart(sorted(each.name for each in spec.services), description, window_s)
         return
     index = _DescriptionIndex(description)
@@ -80,7 +80,7 @@ def _shared_by(service: ApplicationService) -> Iterator[tuple[str, str]]:
 
 
 class _DescriptionIndex:
-    """The contents of a project's description by name."""
+    """The contents of a description by name."""
 
     def __init__(self, description: Description) -> None:
         spec, self._salt = description.spec, description.values.salt

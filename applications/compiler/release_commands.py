@@ -11,7 +11,7 @@ from holdfast.api.batch.v1.batch_pb2 import Job, JobSpec
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
 from holdfast.applications.compiler.containers import SecretWords
-from holdfast.applications.model import descriptions
+from holdfast.applications.model import descriptions, layouts
 from holdfast.applications.model.one_off import template_for
 from holdfast.applications.model.service_workloads import ServiceWorkload
 
@@ -34,7 +34,7 @@ def release_objects(
     words = SecretWords(container, name, "HOLDFAST_RELEASE_WORD_")
     written = descriptions.service_of(description.spec, service).releaseCommand
     texts = descriptions.commands_of(description, service)[-1]
-    if description.spec.layout == descriptions.SITE and not container.command:
+    if layouts.of(description.spec).has_processes and not container.command:
         variables = descriptions.variables_of(description, service)
         container.args[:] = words.process_arguments(written, texts, variables)
     else:

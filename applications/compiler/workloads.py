@@ -25,6 +25,7 @@ from holdfast.api.objects import (
     configuration,
     first_request,
     kept_pods,
+    reloader,
     rollouts,
     templates,
 )
@@ -47,8 +48,6 @@ if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService
     from holdfast.applications.model.service_workloads import ServiceWorkload
 
-RELOAD_ANNOTATION = "reloader.stakater.com/auto"
-"""Rolls a workload when its configuration changes: built into Holdfast, an add-on to Kubernetes."""
 HEALTHY_WITHIN_S = 600
 """How long guests wait for their owner to become healthy."""
 
@@ -96,10 +95,10 @@ def _template(pod: PodDraft, guests: Sequence[PodDraft]) -> core.PodTemplateSpec
         annotations[names.IMAGE_DIGEST_ANNOTATION] = ",".join(images)
     if restarts := "".join(map(_restart_digest, members)):
         annotations[names.DIGEST_ANNOTATION] = restarts
-    if compilation.is_site:
+    if pod.layout.has_processes:
         annotations[names.PROCESS_ANNOTATION] = pod.service.process
     if compilation.facts.copied_from:
-        labels.update(names.copy_labels(compilation.spec.name, is_site=compilation.is_site))
+        labels.update(pod.layout.copy_labels)
     return template
 
 
@@ -184,24 +183,24 @@ def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> 
         if len(members) > 1:
             reason = "services that share a network are always restarted; write unless-stopped"
             member.refuse("restart", reason)
-    if not (pod.compilation.is_site or pod.compilation.facts.is_portable):
+    if descriptions.has_names(pod.service) and not pod.compilation.facts.is_portable:
         annotations[STABLE_HOSTNAMES] = "true"
     sources = [volume.volumeSource for volume in template.spec.volumes]
     has_files = any(each.HasField("secret") or each.HasField("configMap") for each in sources)
-    if pod.compilation.is_site:
+    if pod.layout.variables_holder:
         annotations[configuration.ROLL_ON_CHANGE] = "true"
     elif has_files or any(member.secrets for member in members):
-        annotations[RELOAD_ANNOTATION] = "true"
+        annotations[reloader.AUTO] = "true"  # It is built in, and an add-on to Kubernetes.
     return deployment
 
 
 def _rollback_annotations(members: Sequence[PodDraft]) -> dict[str, str]:
     """Return what rolls a failed edit back. Without them, the rollout pauses."""
-    compilation, annotations = members[0].compilation, {}
+    compilation, layout, annotations = members[0].compilation, members[0].layout, {}
     updates = [member.service.update for member in members]
     if compilation.facts.rolls_back:
         checked = (each.service for each in members if each.container.HasField("readinessProbe"))
-        timings = () if compilation.is_site else map(health_checks.settings_of, checked)
+        timings = map(health_checks.settings_of, checked) if layout.has_docker_health else ()
         stated_s = (update.startSeconds for update in updates)
         start_s = max(descriptions.START_S, *stated_s, *map(health_checks.start_s, timings))
         annotations[rollouts.PROGRESS_DEADLINE] = rollouts.format_duration(start_s)
@@ -238,7 +237,7 @@ def _set_strategy(
     if pod.holds_host_port or order == STOP_FIRST or (pod.is_exclusive and not order):
         return
     # That node has the layers of the image, and can mount a volume that only one node may use.
-    if compilation.is_site and is_web:
+    if is_web and pod.layout.keeps_node:
         scaled = compilation.facts.replicas.get(pod.name, 0)
         prefers_node = descriptions.replicas_of(pod.service) == 1 and scaled <= 1
     else:
@@ -319,7 +318,7 @@ def _dependencies(pod: PodDraft) -> Iterator[str]:
 def _lacks_check(pod: PodDraft, other: ApplicationService) -> bool:
     """Report a service whose health is awaited, if nothing checks it or its image is unknown."""
     key = f"depends_on.{other.name}"
-    if health_checks.is_checked(other) or pod.compilation.is_site:
+    if health_checks.is_checked(other) or not pod.layout.has_docker_health:
         return False
     if other.HasField("resolvedImage") or other.healthSettings.disabled:
         advice = "give it one, or use the condition service_started"

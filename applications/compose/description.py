@@ -37,7 +37,7 @@ from holdfast.applications.compose.reading import (
     Tree,
 )
 from holdfast.applications.compose.traefik import labels, proxy
-from holdfast.applications.model import descriptions, names, privileges, validation
+from holdfast.applications.model import descriptions, layouts, names, privileges, validation
 from holdfast.applications.model.descriptions import DependencyCondition, Description, ServiceMode
 
 JOB_ATTEMPTS_MAX = 1_000_000
@@ -304,7 +304,7 @@ def describe_site(flags: SiteFlags, previous: Description | None) -> tuple[Descr
     A site has no file: its description is the previous one, with the flags on top.
     """
     description = Description(
-        api.ApplicationSpec(name=flags.name, layout=descriptions.SITE),
+        api.ApplicationSpec(name=flags.name, layout=layouts.SITE),
         api.ApplicationValues(),
         api.ApplicationOverrides(),
     )
@@ -425,7 +425,7 @@ def _set_image(service: api.ApplicationService, flags: SiteFlags) -> None:
 
 def _add_volumes(spec: api.ApplicationSpec, flags: SiteFlags) -> None:
     for path in flags.volumes:
-        name = names.site_volume(flags.name, path)
+        name = names.shared_volume(flags.name, path)
         known = [volume for volume in spec.volumes if volume.name == name]
         volume = known[0] if known else spec.volumes.add(name=name)
         volume.origin = descriptions.VolumeOrigin.NAMED

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.objects import readiness
-from holdfast.applications.model import changes, descriptions, names, objects, records
+from holdfast.applications.model import changes, descriptions, layouts, names, objects, records
 from holdfast.applications.model.records import ObjectChange, StepPurpose
 from holdfast.applications.model.service_workloads import template_of
 from holdfast.control.cache.indexes import OWNER
@@ -69,7 +69,7 @@ class ReleaseCandidate(NamedTuple):
 
     def key_of(self, service: str, field: str = "") -> str:
         """Return how a message names a service, or one of its keys in a Compose file."""
-        if self.spec.layout == descriptions.SITE:
+        if not layouts.of(self.spec).has_file:
             return service
         return ".".join(filter(None, ("services", service, field)))
 

@@ -20,7 +20,7 @@ from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.messages import copy_of
 from holdfast.api.networking.v1.networking_pb2 import Ingress
 from holdfast.applications.controller import old_programs, quotas, surroundings
-from holdfast.applications.model import descriptions, objects, privileges
+from holdfast.applications.model import layouts, objects, privileges
 from holdfast.control.access.authorization import decide
 from holdfast.control.controllers.background import AdmissionCall
 from holdfast.control.features.gateway import ingress_claims
@@ -204,7 +204,7 @@ def _conflict(view: ClusterView, candidate: ReleaseCandidate, claim: claims.Ingr
         return f'{host} {_TAKEN} "{owner.namespace}"' if is_host else ""
     if claim.type is not claims.ClaimType.PATH:
         return ""
-    own = descriptions.labels_of(candidate.spec).items()
+    own = layouts.of(candidate.spec).labels.items()
     changed = {each.change.name for each in candidate.objects if each.change.kind == "Ingress"}
     for rival in (each for each in lookup(claim) if owner.admits(each.namespace)):
         entry = view.get(INGRESSES, rival.namespace, rival.name)

@@ -16,7 +16,7 @@ from holdfast.api.objects import intorstring
 from holdfast.api.objects.quotas import scopes
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.applications.controller import candidates
-from holdfast.applications.model import descriptions, names
+from holdfast.applications.model import layouts, names
 from holdfast.control.admission import quota_usage
 from holdfast.control.registry.quotas.accounts import QuotaAccount
 from holdfast.system.text import phrases
@@ -85,7 +85,7 @@ def _exceeded(
             line = f"{candidate.subject_of(source)}: {shortage(peak)}"
             if not source.is_temporary:
                 line += ", since a new pod starts before an old one stops"
-                if candidate.spec.layout != descriptions.SITE:
+                if layouts.of(candidate.spec).has_file:
                     line += " unless deploy.update_config.order is stop-first"
             yield line
 

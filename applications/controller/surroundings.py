@@ -14,7 +14,7 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import classes
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
-from holdfast.applications.model import kinds, names, observation, records
+from holdfast.applications.model import kinds, layouts, names, observation, records
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
@@ -81,11 +81,8 @@ def identity_of(request: ApplicationReleaseSpec, known: ApplicationSpec | None) 
     wanted = request.description
     if known is None:
         return wanted
-    if request.HasField("description") and (known.layout, known.name) != (
-        wanted.layout,
-        wanted.name,
-    ):
-        title = f"{known.layout.lower()} {known.name}"
+    title = layouts.of(known).title
+    if request.HasField("description") and layouts.of(wanted).title != title:
         raise ApiError(Reason.CONFLICT, f'spec.application: "{request.application}" is the {title}')
     return known
 

@@ -29,11 +29,9 @@ from holdfast.api.applications.v1.applications_pb2 import (
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.values.names import label
-from holdfast.applications.model import names, templates
+from holdfast.applications.model import layouts, names, templates
 from holdfast.applications.model.templates import to_text
 
-PROJECT, SITE = "Project", "Site"
-"""The values of `spec.layout`."""
 ISSUER, NO_ISSUER = "letsencrypt", "none"
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
 START_S = 300
@@ -161,6 +159,11 @@ def pod_of(service: ApplicationService) -> str:
     return mode.removeprefix(GUEST_MODE) if mode.startswith(GUEST_MODE) else service.name
 
 
+def has_names(service: ApplicationService) -> bool:
+    """Return whether a defaulted service has names in the DNS, which come with its network."""
+    return bool(service.networks or service.networkMode)
+
+
 def hostname_field(hostname: str) -> str:
     """Return the field of a pod's spec that can hold a host name."""
     return "hostnameOverride" if label(hostname) else "hostname"
@@ -168,27 +171,13 @@ def hostname_field(hostname: str) -> str:
 
 def container_name(spec: ApplicationSpec, service: str) -> str:
     """Return the name of a service's container, and of its workload unless it is a guest."""
-    return service if spec.layout == SITE else names.object_name(service)
+    return layouts.of(spec).object_name(service)
 
 
 def workload_of(spec: ApplicationSpec, service: ApplicationService) -> names.ObjectName:
     """Return the workload that runs a service."""
     kind = "Deployment" if is_lasting(service) else "CronJob" if service.schedule else "Job"
     return kind, container_name(spec, pod_of(service))
-
-
-def labels_of(spec: ApplicationSpec) -> dict[str, str]:
-    """Return the labels that all objects of an application have."""
-    if spec.layout == SITE:
-        return names.site_labels(spec.name)
-    return {names.PROJECT_LABEL: names.label_value(spec.name)}
-
-
-def pod_labels(spec: ApplicationSpec, service: str) -> dict[str, str]:
-    """Return the labels that select the pods of a service that is no guest."""
-    if spec.layout == SITE:
-        return {names.SITE_LABEL: service}
-    return labels_of(spec) | {names.SERVICE_LABEL: names.label_value(service)}
 
 
 def is_claim(volume: ApplicationVolume) -> bool:
@@ -219,15 +208,11 @@ def references_of(description: Description, service: str) -> dict[str, str]:
 def variables_of(description: Description, service: str) -> dict[str, bytes]:
     """Return a service's environment, expanded and with the overrides. Raises ApiError.
 
-    A variable whose value was never set is left out. All services of a site have the same ones.
+    A variable whose value was never set is left out.
     """
-    spec, variables = description.spec, {}
-    holder = spec.name if spec.layout == SITE else service
-    overrides = [
-        each
-        for each in description.overrides.variables
-        if each.service == service or spec.layout == SITE
-    ]
+    holder_of, variables = layouts.of(description.spec).holder_of, {}
+    holder = holder_of(service)
+    overrides = [v for v in description.overrides.variables if holder_of(v.service) == holder]
     overridden = {each.name for each in overrides}
     interpolator = templates.Interpolator(references_of(description, holder), is_secret=True)
     for name, template in variable_templates(description, holder).items():

@@ -42,7 +42,7 @@ class CompileFacts(NamedTuple):
     has_pool: bool = False
     """Whether the cluster has the storage class of replicated volumes."""
     ingress_class: str = ""
-    """The class of a site's Ingresses, or "" for the cluster's default class."""
+    """The class of the Ingresses if the layout `uses_default_class`, or "" to name none."""
     copied_from: str = ""
     """The namespace of the original, if the application is a copy."""
     is_confined: bool = False

@@ -17,8 +17,8 @@ from holdfast.api.applications.v1.applications_pb2 import (
 )
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import image_volumes
-from holdfast.applications.model import descriptions, names, objects, renames
-from holdfast.applications.model.descriptions import SITE, VolumeOrigin
+from holdfast.applications.model import descriptions, layouts, names, objects, renames
+from holdfast.applications.model.descriptions import VolumeOrigin
 
 if TYPE_CHECKING:
     from holdfast.applications.model.changes import LiveTrees
@@ -66,7 +66,7 @@ def assign(
         } - _mounted(old)
         missing = [path for path in declared if _needs_volume(service, path) and path not in edited]
         known = _declared(old) if old.HasField("resolvedImage") else missing
-        if descriptions.replicas_of(service) > 1 and spec.layout != SITE:
+        if descriptions.replicas_of(service) > 1 and not layouts.of(spec).volume_owner:
             # In Docker each replica has a volume of its own, which a Deployment cannot offer.
             # Only a service that already runs without one has nothing more to lose.
             if service.name in selected:
@@ -161,8 +161,8 @@ def _needs_volume(service: ApplicationService, path: str) -> bool:
 
 def _add(spec: ApplicationSpec, service: ApplicationService, path: str) -> None:
     """Add a volume with the name that it would have if the user described it later."""
-    if spec.layout == SITE:
-        name, owner = names.site_volume(spec.name, path), spec.name
+    if owner := layouts.of(spec).volume_owner:
+        name = names.shared_volume(owner, path)
     else:
         name, owner = names.anonymous_volume(spec.name, service.name, path), service.name
     service.mounts.add(path=path, volume=name)

@@ -30,8 +30,6 @@ GUEST_LABEL_PREFIX = "guest.compose.holdfast.dev/"
 """A pod's label for the container of each guest, whose value is the guest's label value."""
 COPIED_FROM = "holdfast.dev/copied-from"
 """On the workloads and claims of a copy: the namespace of the original."""
-SITE_COPY_LABEL = "holdfast.dev/site-copy"
-"""On the pods of a site's copy, which have no other label in common: the name of the site."""
 IMAGE_DIGEST_ANNOTATION = "compose.holdfast.dev/image-digest"
 """On a pod template, the digests of those of its images whose names cannot include one."""
 HTTP_PORT_NAME = "http"
@@ -92,39 +90,19 @@ def one_off_policy(service: str) -> str:
     return object_name(service, "one-off")
 
 
-def project_selector(project: str) -> str:
-    """Return the label selector of a project's objects and pods."""
-    return f"{PROJECT_LABEL}={label_value(project)}"
-
-
-def site_labels(site: str) -> dict[str, str]:
-    """Return the labels of all objects of a site."""
-    return {SITE_LABEL: site, MANAGED_BY: SITE_MANAGER}
-
-
-def site_selector(site: str) -> str:
-    """Return the label selector of a site's objects."""
-    return ",".join(map("=".join, site_labels(site).items()))
+def distinct_name(name: str) -> str:
+    """Return a name unchanged if it is its own `object_name`, and else one with its digest."""
+    return name if object_name(name) == name else object_name(name, digest(name))
 
 
 def release_label(project: str) -> str:
     """Return what names a project in its releases. Unlike a site's name, it has a dot."""
-    is_plain = object_name(project) == project
-    return f"compose.{project if is_plain else object_name(project, digest(project))}"
+    return f"compose.{distinct_name(project)}"
 
 
 def variables_secret(workload: str) -> str:
-    """Return the name of the Secret with the variables of a service or a site."""
+    """Return the name of the Secret with the variables of a service."""
     return f"{workload}{application_labels.VARIABLES_SUFFIX}"
-
-
-def stored_secret(application: str, *, is_site: bool) -> str:
-    """Return the name of the Secret with the stored variables. No service's has a dot."""
-    if is_site:
-        return f"{application}.site{application_labels.VARIABLES_SUFFIX}"
-    is_plain = object_name(application) == application
-    name = application if is_plain else object_name(application, digest(application))
-    return f"{name}{application_labels.STORED_SUFFIX}"
 
 
 def redirects_ingress(ingress: str) -> str:
@@ -147,11 +125,11 @@ def host_volume(path: str) -> str:
     return object_name("node", path.strip("/"), digest(path))
 
 
-def site_volume(site: str, path: str) -> str:
-    """Return the name of a site's volume. Paths that would get the same name get a digest."""
+def shared_volume(owner: str, path: str) -> str:
+    """Return the name of the volume that all pods have at a path. Similar paths get a digest."""
     parts = path.strip("/").split("/")
     is_plain = all(re.fullmatch("[a-z0-9]+", part) for part in parts)
-    return object_name(site, *parts, *(() if is_plain else (digest(path),)))
+    return object_name(owner, *parts, *(() if is_plain else (digest(path),)))
 
 
 def words_secret(workload: str) -> str:
@@ -172,8 +150,3 @@ def egress_policy(application: str) -> str:
     do: no release prunes it, and only a removal with the data deletes it.
     """
     return object_name("holdfast-copy", application)
-
-
-def copy_labels(application: str, *, is_site: bool) -> dict[str, str]:
-    """Return the labels by which that policy selects the copy's pods."""
-    return {SITE_COPY_LABEL if is_site else PROJECT_LABEL: label_value(application)}

@@ -11,9 +11,9 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.objects import ownership_labels
-from holdfast.api.objects.application_labels import PROJECTS, SITES, application_in
+from holdfast.api.objects.application_labels import application_in
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
-from holdfast.applications.model import descriptions, names, objects, records
+from holdfast.applications.model import layouts, names, objects, records
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
@@ -34,7 +34,7 @@ class ObservedApplication:
     has_pool: bool = False
     """Whether the cluster has the storage class of replicated volumes."""
     ingress_class: str = ""
-    """The class of a new site's Ingresses, or "" for the cluster's default class."""
+    """The class of new Ingresses if the layout `uses_default_class`, or "" to name none."""
     original: str = ""
     """The namespace from which the Application says that it was copied."""
     policy: NamespacePolicy = field(default_factory=NamespacePolicy)
@@ -71,14 +71,13 @@ def observe(
 
 def owner_of(spec: ApplicationSpec) -> tuple[str, str]:
     """Return what `application_in` says about the labels of an application's objects."""
-    is_site = spec.layout == descriptions.SITE
-    return (SITES, spec.name) if is_site else (PROJECTS, names.label_value(spec.name))
+    return layouts.of(spec).owner
 
 
 def is_own(spec: ApplicationSpec, key: ObjectName, message: ApiObject) -> bool:
     """Return whether an object is an application's, and has not only inherited its labels.
 
-    A site's variables may be in a Secret that was made by hand.
+    Variables that all services share may be in a Secret that was made by hand.
     """
     metadata = message.metadata
     if metadata.ownerReferences or ownership_labels.are_copied(
@@ -86,11 +85,11 @@ def is_own(spec: ApplicationSpec, key: ObjectName, message: ApiObject) -> bool:
     ):
         return False
     if (owner := application_in(metadata.labels)) is None:
-        return spec.layout == descriptions.SITE and key == variables_key(spec, spec.name)
+        holder = layouts.of(spec).variables_holder
+        return bool(holder) and key == variables_key(spec, holder)
     return owner == owner_of(spec)
 
 
 def variables_key(spec: ApplicationSpec, service: str) -> ObjectName:
-    """Return the Secret with a service's variables. All services of a site share one."""
-    is_site = spec.layout == descriptions.SITE
-    return "Secret", names.variables_secret(spec.name if is_site else names.object_name(service))
+    """Return the Secret with a service's variables, which others may share."""
+    return "Secret", layouts.of(spec).variables_secret(service)

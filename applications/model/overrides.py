@@ -25,8 +25,8 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import exposure
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.values import names as name_rules
-from holdfast.applications.model import changes, descriptions, edited_hosts, names, objects
-from holdfast.applications.model.descriptions import SITE, Description, ServiceMode
+from holdfast.applications.model import changes, descriptions, edited_hosts, layouts, names, objects
+from holdfast.applications.model.descriptions import Description, ServiceMode
 from holdfast.applications.model.merge import EditConflict
 
 if TYPE_CHECKING:
@@ -47,14 +47,14 @@ def own_values(description: Description, service: str) -> ServiceValues:
 
 def code_of(spec: ApplicationSpec, service: ApplicationService) -> str:
     """Return what the services that run the same code have in common."""
-    return spec.name if spec.layout == SITE else service.build.code or service.image
+    return layouts.of(spec).code or service.build.code or service.image
 
 
 def is_ready_made(spec: ApplicationSpec, service: ApplicationService) -> bool:
     """Return whether a service runs an image that is not the application's own code."""
     released = (each for each in spec.services if each.releaseCommand)
     return not (
-        spec.layout == SITE
+        layouts.of(spec).code
         or service.HasField("build")
         or any(each.image == service.image for each in released)
     )
@@ -132,7 +132,7 @@ def changing_variables(
     """
     check_names(variables)
     targets = [each.name for each in code_services(spec, services)] if services else []
-    if spec.layout == SITE and services:
+    if services and layouts.of(spec).variables_holder:
         message = "all processes of a site share their variables: omit --service"
         raise ApiError(Reason.BAD_REQUEST, message)
     assigned = {name: value for name, value in variables.items() if value is not None}
@@ -255,7 +255,7 @@ class VariableEditor:
     """
 
     def __init__(self, description: Description) -> None:
-        self._description, self._is_site = description, description.spec.layout == SITE
+        self._description, self._layout = description, layouts.of(description.spec)
         self._values = {own.name: own for own in reversed(description.values.services)}
         self._overrides: dict[tuple[str, str], list[VariableOverride]] = {}
         for each in description.overrides.variables:
@@ -275,8 +275,7 @@ class VariableEditor:
         variables.extend(sorted(kept, key=lambda each: (each.service, each.name)))
 
     def _key(self, service: str, name: str) -> tuple[str, str]:
-        """All services of a site share their variables."""
-        return "" if self._is_site else service, name
+        return self._layout.holder_of(service), name
 
     def set(self, service: str, name: str, value: bytes | None) -> None:
         """Override a variable. None removes it."""
@@ -321,8 +320,7 @@ def _apply_host(description: Description, change: HostOverride, *, is_copy: bool
         if (earlier.service, earlier.host) == (service.name, host):
             current.hosts.remove(earlier)
     current.hosts.append(change)
-    if spec.layout == SITE and not is_copy:
-        # A site has no file. Its next description is made from this one and the flags.
+    if layouts.of(spec).absorbs_hosts and not is_copy:
         service.http.CopyFrom(descriptions.hosts_of(description, service.name))
         del current.hosts[:]
 

@@ -15,7 +15,7 @@ from holdfast.api.objects import node_files, port_grants
 from holdfast.api.objects.pods import runtime_options
 from holdfast.api.podsecurity import baseline
 from holdfast.api.podsecurity.levels import BASELINE
-from holdfast.applications.model import descriptions, published_ports
+from holdfast.applications.model import descriptions, layouts, published_ports
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -49,21 +49,18 @@ def explain(
 
     `rejections` has the message of admission for each service whose pod violates Pod Security.
     """
-    is_site = spec.layout == descriptions.SITE
-    services = [] if is_site else [s for s in spec.services if descriptions.pod_of(s) in rejections]
+    has_file = layouts.of(spec).has_file
+    services = [s for s in spec.services if has_file and descriptions.pod_of(s) in rejections]
     found = _problems(spec, services, namespace, policy)
     explained = {descriptions.pod_of(each) for each in services if found[each.name]}
     lines = [line for each in services for line in found[each.name]]
     for name, message in sorted(rejections.items()):
         if name in explained and policy.level.name == BASELINE:
             continue
-        line = (
-            f"{'' if is_site else 'services.'}{name}: it {message[message.index(POD_SECURITY) :]}"
-        )
+        line = f"{name}: it {message[message.index(POD_SECURITY) :]}"
         keys = dict.fromkeys(key for words, key in _RESTRICTED_KEYS.items() if words in message)
-        lines.append(
-            f"{line}. This concerns its {', '.join(keys)}." if keys and not is_site else line
-        )
+        concern = f". This concerns its {', '.join(keys)}." if keys else ""
+        lines.append(f"services.{line}{concern}" if has_file else line)
     return lines
 
 

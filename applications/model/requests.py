@@ -15,6 +15,7 @@ if TYPE_CHECKING:
         ApplicationReleaseSpec,
         ApplicationValues,
     )
+    from holdfast.applications.model.layouts import ApplicationLayout
 
 
 class ReleaseRequest(NamedTuple):
@@ -25,10 +26,10 @@ class ReleaseRequest(NamedTuple):
     values: ApplicationValues | None = None
 
 
-def choose_object_name(name: str, taken: Container[str], *, is_site: bool) -> str:
+def choose_object_name(layout: ApplicationLayout, taken: Container[str]) -> str:
     """Return the name of a new Application, given those of the others in its namespace."""
-    nearest, suffix = name if is_site else names.object_name(name), "site" if is_site else "project"
-    for candidate in (nearest, f"{names.object_name(name)}.{suffix}"):
+    name, suffix = layout.name, layout.kind.lower()
+    for candidate in (layout.object_name(name), f"{names.object_name(name)}.{suffix}"):
         if candidate not in taken:
             return candidate
     return f"{names.object_name(name, names.digest(name))}.{suffix}"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.applications.model import descriptions, handovers, overrides
+from holdfast.applications.model import descriptions, handovers, layouts, overrides
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
@@ -43,7 +43,7 @@ def second_pod_error(spec: ApplicationSpec, key: ObjectName, trees: LiveTrees, c
     if described and not (is_alone or must_not_overlap(spec, key, trees)):
         return ""
     way = f"deploy it with `deploy: {{replicas: {count}}}` in the Compose file"
-    if spec.layout == descriptions.SITE:
+    if not layouts.of(spec).has_file:
         way = "deploy it with --update-order start-first, and scale it then"
     return (
         f"a second pod of {key[1]} would write to the volume {min(written)} too, which destroys a"

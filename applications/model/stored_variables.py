@@ -22,8 +22,8 @@ from holdfast.api.applications.v1.applications_pb2 import VariableOverride
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import remove_where
-from holdfast.applications.model import descriptions, names, objects, overrides, templates
-from holdfast.applications.model.descriptions import SITE, Description
+from holdfast.applications.model import descriptions, layouts, names, objects, overrides, templates
+from holdfast.applications.model.descriptions import Description
 from holdfast.applications.model.records import ObjectChange
 from holdfast.applications.model.templates import to_bytes, to_text
 from holdfast.applications.model.value_updates import still_stored
@@ -48,14 +48,14 @@ _DISTINCT_BYTES_MIN = 12
 
 def key_of(spec: ApplicationSpec) -> names.ObjectName:
     """Return the Secret with an application's stored variables."""
-    return "Secret", names.stored_secret(spec.name, is_site=spec.layout == SITE)
+    return "Secret", layouts.of(spec).stored_secret
 
 
 def secret_of(spec: ApplicationSpec, stored: Stored) -> Secret:
     """Return that Secret, without a namespace."""
     secret = Secret(type="Opaque", data=stored)
     secret.metadata.name = key_of(spec)[1]
-    secret.metadata.labels.update(descriptions.labels_of(spec))
+    secret.metadata.labels.update(layouts.of(spec).labels)
     return secret
 
 

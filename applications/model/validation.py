@@ -24,13 +24,8 @@ from holdfast.api.objects.pods import defaults, runtime_options, sysctls, volume
 from holdfast.api.values import names as name_rules
 from holdfast.api.values import quantity
 from holdfast.applications.model import descriptions, templates
-from holdfast.applications.model.descriptions import (
-    PROJECT,
-    SITE,
-    DependencyCondition,
-    ServiceMode,
-    VolumeOrigin,
-)
+from holdfast.applications.model.descriptions import DependencyCondition, ServiceMode, VolumeOrigin
+from holdfast.applications.model.layouts import PROJECT, SITE
 from holdfast.system.structures.sized_caches import sized_cache
 
 SERVICES_MAX = 500

@@ -8,8 +8,8 @@ from __future__ import annotations
 import contextlib
 
 from holdfast.api.errors import ApiError
-from holdfast.applications.model import descriptions, overrides, templates
-from holdfast.applications.model.descriptions import SITE, Description
+from holdfast.applications.model import descriptions, layouts, overrides, templates
+from holdfast.applications.model.descriptions import Description
 
 
 class VariableUses:
@@ -18,9 +18,8 @@ class VariableUses:
     def __init__(self, description: Description) -> None:
         spec = description.spec
         self._fixed = {*description.values.fixed}
-        services = [
-            each.name for each in spec.services if spec.layout != SITE or each.name == spec.name
-        ]
+        holder_of = layouts.of(spec).holder_of
+        services = [each.name for each in spec.services if holder_of(each.name) == each.name]
         self.values = {each: descriptions.values_of(description, each) for each in services}
         self._templates = {
             each: descriptions.variable_templates(description, each) for each in services

@@ -27,13 +27,13 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.gateway import exposure, gateway
-from holdfast.api.objects.application_labels import SITES, application_in, holds_variables
+from holdfast.api.objects.application_labels import application_in, holds_variables
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.api.release import why_no_deploy
-from holdfast.applications.model import names, observation, records
-from holdfast.applications.model.descriptions import PROJECT, SITE
+from holdfast.applications.model import layouts, names, observation, records
 from holdfast.applications.model.kinds import APPLICATIONS, RELEASES
+from holdfast.applications.model.layouts import ApplicationLayout
 from holdfast.applications.model.names import API_VERSIONS, CLAIM, WORKLOADS, ObjectName
 from holdfast.applications.model.requests import ReleaseRequest as ReleaseRequest
 from holdfast.applications.model.requests import choose_object_name
@@ -62,8 +62,7 @@ class ApplicationClient:
 
     client: Client
     namespace: str
-    name: str
-    is_site: bool
+    layout: ApplicationLayout
     object_name: str
     """The name of its Application, or the one that its first release will give to that."""
     stored: Application | None = None
@@ -74,9 +73,19 @@ class ApplicationClient:
     """The kubeconfig's context, if a flag or that environment names one. Advice must repeat it."""
 
     @property
+    def name(self) -> str:
+        """The name in the labels and names of its objects."""
+        return self.layout.name
+
+    @property
+    def is_site(self) -> bool:
+        """Whether it is a site."""
+        return self.layout.kind == layouts.SITE
+
+    @property
     def selector(self) -> str:
         """The label selector of its objects."""
-        return names.site_selector(self.name) if self.is_site else names.project_selector(self.name)
+        return ",".join(map("=".join, self.layout.labels.items()))
 
     @property
     def flags(self) -> str:
@@ -92,12 +101,12 @@ class ApplicationClient:
     @property
     def title(self) -> str:
         """Its kind and name, such as "site web"."""
-        return f"{'site' if self.is_site else 'project'} {self.name}"
+        return self.layout.title
 
     @property
     def identity(self) -> ApplicationSpec:
         """A spec with only its name and layout."""
-        return ApplicationSpec(name=self.name, layout=SITE if self.is_site else PROJECT)
+        return ApplicationSpec(name=self.name, layout=self.layout.kind)
 
     @property
     def release_selector(self) -> str:
@@ -106,7 +115,7 @@ class ApplicationClient:
 
     def is_named_by(self, metadata: ObjectMeta) -> bool:
         """Return whether the labels of an object or a pod say that it is the application's."""
-        return application_in(metadata.labels) == observation.owner_of(self.identity)
+        return application_in(metadata.labels) == self.layout.owner
 
     def key_of(self, name: ObjectName) -> BulkKey:
         """Return the key of one of its objects."""
@@ -127,7 +136,7 @@ class ApplicationClient:
             for message in listing
         }
         variables = observation.variables_key(self.identity, self.name)
-        if self.is_site and "Secret" in kinds and variables not in found:
+        if self.layout.variables_holder and "Secret" in kinds and variables not in found:
             found |= await self._existing([variables])
         return {
             key: message
@@ -284,20 +293,20 @@ class ApplicationClient:
 
 async def locate(client: Client, namespace: str, name: str, *, is_site: bool) -> ApplicationClient:
     """Return the client for a site or a project, whether it exists or not."""
-    return _among(client, namespace, name, await _stored(client, namespace), is_site=is_site)
+    layout = layouts.site(name) if is_site else layouts.project(name)
+    return _among(client, namespace, layout, await _stored(client, namespace))
 
 
 async def find_all(client: Client, namespace: str) -> list[ApplicationClient]:
     """Return the applications of a namespace, or of all for "", even if only their data is left."""
     stored = await _stored(client, namespace)
     found = [
-        _among(client, each.metadata.namespace, each.spec.name, [each], is_site=_is_site(each))
-        for each in stored
+        _among(client, each.metadata.namespace, layouts.of(each.spec), [each]) for each in stored
     ]
-    known = {(each.namespace, observation.owner_of(each.identity)) for each in found}
-    for place, (layout, name) in await _labelled_owners(client, namespace) - known:
-        found.append(_among(client, place, name, stored, is_site=layout == SITES))
-    return sorted(found, key=lambda each: (each.namespace, each.name, each.is_site))
+    known = {(each.namespace, each.layout.owner) for each in found}
+    for place, owner in await _labelled_owners(client, namespace) - known:
+        found.append(_among(client, place, layouts.of_owner(owner), stored))
+    return sorted(found, key=lambda each: (each.namespace, each.name, each.layout.kind))
 
 
 async def find(
@@ -361,21 +370,16 @@ async def follow_list(
         await asyncio.sleep(RETRY_S)
 
 
-def _is_site(application: Application) -> bool:
-    return application.spec.layout == SITE
-
-
 def _among(
-    client: Client, namespace: str, name: str, stored: Iterable[Application], *, is_site: bool
+    client: Client, namespace: str, layout: ApplicationLayout, stored: Iterable[Application]
 ) -> ApplicationClient:
     neighbors = {
         each.metadata.name: each for each in stored if each.metadata.namespace == namespace
     }
     for object_name, each in neighbors.items():
-        if (each.spec.name, _is_site(each)) == (name, is_site):
-            return ApplicationClient(client, namespace, name, is_site, object_name, each)
-    object_name = choose_object_name(name, neighbors, is_site=is_site)
-    return ApplicationClient(client, namespace, name, is_site, object_name)
+        if layouts.of(each.spec) == layout:
+            return ApplicationClient(client, namespace, layout, object_name, each)
+    return ApplicationClient(client, namespace, layout, choose_object_name(layout, neighbors))
 
 
 def _token() -> str:

@@ -12,7 +12,15 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.objects.application_labels import PROJECTS, application_in
 from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
-from holdfast.applications.model import descriptions, handovers, names, objects, renames, templates
+from holdfast.applications.model import (
+    descriptions,
+    handovers,
+    layouts,
+    names,
+    objects,
+    renames,
+    templates,
+)
 from holdfast.applications.model.observation import variables_key
 from holdfast.applications.model.records import ObjectChange, resource_of
 
@@ -42,7 +50,7 @@ def taken_names(
         reported |= {owner} - {None}
         subject = f'{resource_of(change.kind)} "{change.name}" exists'
         project = owner[1] if owner is not None and owner[0] == PROJECTS else ""
-        if spec.layout == descriptions.SITE:
+        if not layouts.of(spec).has_file:
             hint = f"it belongs to the Compose project {project}, which `deploy -f` deploys"
             hint = hint if project else "give another --name"
             yield f"{subject}, and `deploy` did not create it: {hint}"

@@ -4,7 +4,7 @@ A request is a deploy, a change of overrides or an undo. Its options can turn an
 `compose up`, an adoption or a restore of data, whose functions therefore amend a policy.
 
 The changes, the checks, the fallback and the steps of a plan follow from the policy. Their modules
-must not decide by a request's kind, by its options, or by whether the application is a site.
+must not decide by a request's kind or by its options.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -15,7 +15,7 @@ from collections.abc import Container, Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from holdfast.applications.model import descriptions, stored_variables
+from holdfast.applications.model import descriptions, layouts, stored_variables
 from holdfast.applications.model.merge import AllFields
 from holdfast.applications.model.observation import variables_key
 from holdfast.applications.planner import compilation, transitions
@@ -67,7 +67,7 @@ def deploy(request: ApplicationReleaseSpec, description: Description) -> Release
 
     Only a description brings back what was deleted, and only for the services that it is for.
     """
-    options, spec = request.options, description.spec
+    options, spec, layout = request.options, description.spec, layouts.of(description.spec)
     policy = _common_policy(request, description, transitions.selected_services(request))
     scaled = _with_pod_mates(spec, options.scaledServices)
     services = dict(policy.services)
@@ -76,8 +76,8 @@ def deploy(request: ApplicationReleaseSpec, description: Description) -> Release
             services[name],
             is_restated=True,
             creation=CreationPolicy.ALL,
-            replicas=_replica_policy(options, spec, name, scaled),
-            needs_pods=_is_web(spec, name),
+            replicas=_replica_policy(options, layout, name, scaled),
+            needs_pods=name == layout.web_service,
         )
     is_partial = options.services or options.inactiveServices or options.keepOrphans
     return replace(
@@ -89,7 +89,7 @@ def deploy(request: ApplicationReleaseSpec, description: Description) -> Release
         reports_compiler_warnings=True,
         auto_rollback=True,
         forces_conflicts=options.forceConflicts,
-        stated_fields=("args",) if _is_site(spec) else AllFields(),
+        stated_fields=layout.stated_fields or AllFields(),
         recreates_claims=True,
         prunes_unrecorded=not is_partial,
         checks=CheckPolicy(
@@ -115,18 +115,14 @@ def change_of_overrides(
     requested = {service.name for service in spec.services if resumes}
     policy = _without_description(_common_policy(request, description, requested), resumes=resumes)
     by_secret: dict[ObjectName, list[str]] = {}
-    by_container: dict[str, set[str]] = {}
     for variable in stored_variables.by_service(request, description):
-        container = descriptions.container_name(spec, variable.service)
         by_secret.setdefault(variables_key(spec, variable.service), []).append(variable.name)
-        by_container.setdefault(container, set()).add(variable.name)
-    # All services of a site have the same variables.
-    everywhere = set[str]().union(*by_container.values())
+    by_container = {
+        descriptions.container_name(spec, name): {*by_secret.get(variables_key(spec, name), ())}
+        for name in policy.services
+    }
     services = {
-        name: replace(
-            own, replaced_variables={name: everywhere} if _is_site(spec) else by_container
-        )
-        for name, own in policy.services.items()
+        name: replace(own, replaced_variables=by_container) for name, own in policy.services.items()
     }
     return replace(
         policy,
@@ -229,19 +225,19 @@ def _start_policies(
     options: ReleaseOptions, spec: ApplicationSpec, selected: Container[str]
 ) -> dict[str, StartPolicy]:
     """Return the start policies that options ask for, by service."""
-    starts = {}
-    if options.forceReplicas and _is_site(spec) and spec.name in selected:
-        starts[spec.name] = StartPolicy.ALWAYS
+    starts, web = {}, layouts.of(spec).web_service
+    if options.forceReplicas and web in selected:
+        starts[web] = StartPolicy.ALWAYS
     starts |= dict.fromkeys(options.createdServices, StartPolicy.CREATED)
     return starts | dict.fromkeys(options.dormantServices, StartPolicy.DORMANT)
 
 
 def _replica_policy(
-    options: ReleaseOptions, spec: ApplicationSpec, service: str, scaled: Container[str]
+    options: ReleaseOptions, layout: layouts.ApplicationLayout, service: str, scaled: Container[str]
 ) -> ReplicaPolicy:
-    if not _is_site(spec):
+    if not layout.keeps_scale:
         return ReplicaPolicy.ALWAYS if service in scaled else ReplicaPolicy.IF_EMPTY
-    is_forced = options.forceReplicas and _is_web(spec, service)
+    is_forced = options.forceReplicas and service == layout.web_service
     return ReplicaPolicy.ALWAYS if is_forced else ReplicaPolicy.IF_CHANGED
 
 
@@ -250,11 +246,3 @@ def _with_pod_mates(spec: ApplicationSpec, services: Iterable[str]) -> set[str]:
     workloads = {each.name: descriptions.workload_of(spec, each) for each in spec.services}
     named = {workloads[name] for name in services if name in workloads}
     return {name for name, workload in workloads.items() if workload in named}
-
-
-def _is_site(spec: ApplicationSpec) -> bool:
-    return spec.layout == descriptions.SITE
-
-
-def _is_web(spec: ApplicationSpec, service: str) -> bool:
-    return _is_site(spec) and service == spec.name

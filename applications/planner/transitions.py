@@ -26,6 +26,7 @@ from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.model import (
     descriptions,
+    layouts,
     overrides,
     records,
     stored_variables,
@@ -114,7 +115,7 @@ def _overridden(
     unresolved = [
         service.name
         for service in spec.services
-        if service.name in changed or spec.layout == descriptions.SITE
+        if service.name in changed or layouts.of(spec).variables_holder
         if not service.HasField("resolvedImage")
     ]
     return NextDescription(description, unresolved=unresolved)
@@ -169,8 +170,8 @@ def _described(
     result.values.services.extend(each for each in values.services if each.name in selected)
     for own in result.values.services:
         own.ClearField("overrides")
-    if result.spec.layout == descriptions.SITE and result.spec.name in selected & earlier.keys():
-        _keep_settings(result, previous, options.keptSettings)
+    if (web := layouts.of(result.spec).web_service) in selected & earlier.keys():
+        _keep_settings(result, previous, web, options.keptSettings)
 
     # An orphan that no longer runs would only count as a second writer of its volumes.
     orphans = [
@@ -234,13 +235,11 @@ def _without_ended(
     return {name: value for name, value in stored.items() if name not in ended}
 
 
-def _keep_settings(site: Description, previous: Description, kept: Container[str]) -> None:
-    """Give a copy of a site's description the settings that its author has not named."""
-    name = site.spec.name
-    web, old = (
-        descriptions.service_of(site.spec, name),
-        descriptions.service_of(previous.spec, name),
-    )
+def _keep_settings(
+    new: Description, previous: Description, name: str, kept: Container[str]
+) -> None:
+    """Give a service in a copy of a description the settings that its author has not named."""
+    web, old = (descriptions.service_of(each.spec, name) for each in (new, previous))
     for setting, fields, target, source in (
         ("variables", ("variables",), web, old),
         ("replicas", ("replicas",), web, old),
@@ -254,8 +253,8 @@ def _keep_settings(site: Description, previous: Description, kept: Container[str
             for field in {*fields} - {each.name for each, _ in source.ListFields()}:
                 target.ClearField(field)
     earlier = descriptions.values_of(previous, name)
-    if "variables" in kept and earlier != descriptions.values_of(site, name):
-        own = overrides.own_values(site, name)
+    if "variables" in kept and earlier != descriptions.values_of(new, name):
+        own = overrides.own_values(new, name)
         own.variables.clear()
         own.variables.update(earlier.variables)
         own.storedAs.clear()

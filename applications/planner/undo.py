@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.applications.model import descriptions, overrides, records, stored_variables
-from holdfast.applications.model.descriptions import SITE, Description
+from holdfast.applications.model import descriptions, layouts, overrides, records, stored_variables
+from holdfast.applications.model.descriptions import Description
 from holdfast.applications.model.stored_variables import is_secret
 from holdfast.applications.model.variable_uses import is_referred
 from holdfast.applications.planner import kept_hosts
@@ -240,7 +240,7 @@ def _keep_secrets(
 
 def _describe_variable(description: Description, service: str, name: str, value: bytes) -> None:
     """Write a value into a copy of a description. Unlike an override, the next one replaces it."""
-    holder = description.spec.name if description.spec.layout == SITE else service
+    holder = layouts.of(description.spec).holder_of(service)
     for variable in descriptions.service_of(description.spec, holder).variables:
         if variable.name == name:
             variable.ClearField("value")

@@ -33,7 +33,15 @@ from holdfast.applications.compose.known_values import KnownValues
 from holdfast.applications.compose.projects import ComposeProject
 from holdfast.applications.compose.value_rule import ValueAnswer
 from holdfast.applications.controller.controllers import ReleaseController
-from holdfast.applications.model import kinds, names, objects, overrides, records, stored_variables
+from holdfast.applications.model import (
+    kinds,
+    layouts,
+    names,
+    objects,
+    overrides,
+    records,
+    stored_variables,
+)
 from holdfast.applications.model.descriptions import Description
 from holdfast.control.controllers.deployment import DeploymentController
 from holdfast.control.controllers.ended_replicas import EndedReplicaController
@@ -241,7 +249,7 @@ class Shop:
     @property
     def stored(self) -> dict[str, bytes]:
         """The project's stored variables, with the staged ones."""
-        secret = self.world.get("secrets", names.stored_secret(NAME, is_site=False))
+        secret = self.world.get("secrets", layouts.project(NAME).stored_secret)
         return {} if secret is None else dict(secret.data)
 
     async def stage(

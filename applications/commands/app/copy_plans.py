@@ -28,7 +28,7 @@ from holdfast.api.objects import network_policy
 from holdfast.api.objects.release_marks import DESCRIBED, RELEASE
 from holdfast.api.objects.storage import claims
 from holdfast.api.values import names as name_rules
-from holdfast.applications.model import descriptions, names, objects, overrides, records
+from holdfast.applications.model import descriptions, layouts, names, objects, overrides, records
 from holdfast.applications.model.requests import ReleaseRequest
 
 if TYPE_CHECKING:
@@ -73,8 +73,7 @@ def scope_of(
     spec: ApplicationSpec, source: str, namespace: str, *, allows_egress: bool
 ) -> RestoreScope:
     """Return the restore of which the copy from `source` into `namespace` is a part."""
-    labels = names.copy_labels(spec.name, is_site=spec.layout == descriptions.SITE)
-    pods = CopiedPods(names.egress_policy(spec.name), labels)
+    pods = CopiedPods(names.egress_policy(spec.name), layouts.of(spec).copy_labels)
     return RestoreScope({source: namespace}, allows_egress=allows_egress, copied_pods=pods)
 
 

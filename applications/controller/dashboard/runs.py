@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from holdfast.api.batch.v1.batch_pb2 import Job, JobSpec
 from holdfast.applications.compose import short_forms
 from holdfast.applications.controller.dashboard import requests
-from holdfast.applications.model import descriptions, names, one_off
+from holdfast.applications.model import layouts, names, one_off
 from holdfast.applications.model.service_workloads import ServiceWorkload
 from holdfast.applications.operations import operations
 from holdfast.control.dashboard.fields import JsonFields
@@ -44,7 +44,7 @@ async def run_command(viewer: DashboardViewer, fields: JsonFields, send: Send) -
     spec = (await application.running()).status.spec
     workload, container = operations.find_workload(spec, live, fields.text("service"))
     job = _job_for(workload, container, command)
-    job.metadata.labels.update(descriptions.labels_of(spec))
+    job.metadata.labels.update(layouts.of(spec).labels)
     created = await viewer.client.create("jobs.batch", job, application.namespace)
     await send({"job": created.metadata.name})
 

@@ -17,7 +17,7 @@ from holdfast.api.objects import completion, owners, readiness
 from holdfast.api.values import names
 from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.applications.controller.dashboard import requests
-from holdfast.applications.model import descriptions, one_off, overrides, records
+from holdfast.applications.model import descriptions, layouts, one_off, overrides, records
 from holdfast.applications.model.names import CLAIM, WORKLOADS
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.applications.model.service_workloads import http_port, template_of
@@ -212,8 +212,8 @@ def _describe_releases(releases: Sequence[ApplicationRelease]) -> dict[str, Any]
 
 def _settings_of(spec: ApplicationSpec) -> dict[str, str] | None:
     """Return what the form that edits a site shows, or None for a project."""
-    web = next((each for each in spec.services if each.name == spec.name), None)
-    if spec.layout != descriptions.SITE or web is None:
+    name = layouts.of(spec).web_service
+    if (web := next((each for each in spec.services if each.name == name), None)) is None:
         return None
     issuer = web.http.issuer or descriptions.ISSUER
     return {

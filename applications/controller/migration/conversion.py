@@ -26,7 +26,15 @@ from holdfast.applications.controller.migration import (
     stored_plans,
 )
 from holdfast.applications.controller.migration.history import PastRelease
-from holdfast.applications.model import descriptions, kinds, names, objects, observation, records
+from holdfast.applications.model import (
+    descriptions,
+    kinds,
+    layouts,
+    names,
+    objects,
+    observation,
+    records,
+)
 from holdfast.applications.model.records import ObjectChange, ReleasePhase, ReleaseRecord
 from holdfast.applications.model.requests import choose_object_name
 from holdfast.control.registry.intents import Intent, IntentVerb
@@ -68,12 +76,12 @@ class OldApplication(NamedTuple):
     @property
     def is_site(self) -> bool:
         """Whether it is a site."""
-        return self.identity.layout == descriptions.SITE
+        return self.identity.layout == layouts.SITE
 
     @property
     def title(self) -> str:
         """Its kind and name, such as "site web"."""
-        return f"{'site' if self.is_site else 'project'} {self.identity.name}"
+        return layouts.of(self.identity).title
 
 
 class ApplicationWrites(NamedTuple):
@@ -107,20 +115,19 @@ def find(view: NamespaceReader, namespace: str) -> list[OldApplication]:
     for owner in sorted(found, reverse=True):  # Of two namesakes, the site keeps the plain name.
         is_site = owner[0] == SITES
         name, entries = owner[1] if is_site else projects.name_of(owner[1]), found[owner]
-        identity = api.ApplicationSpec(
-            name=name, layout=descriptions.SITE if is_site else descriptions.PROJECT
-        )
+        layout = layouts.site(name) if is_site else layouts.project(name)
+        identity = api.ApplicationSpec(name=name, layout=layout.kind)
         variables = observation.variables_key(identity, name)
         if is_site and (secret := view.get("secrets", namespace, variables[1])):
             entries[variables] = secret
         own = {k: e for k, e in entries.items() if observation.is_own(identity, k, e.message)}
-        object_name = existing.get(owner) or choose_object_name(name, taken, is_site=is_site)
+        object_name = existing.get(owner) or choose_object_name(layout, taken)
         needs_none = owner in existing or not any(map(_is_evidence, own.values()))
         taken.update(() if needs_none else (object_name,))
         secrets = stored.pop(name if is_site else names.release_label(name), ())
         result.append(OldApplication(namespace, identity, object_name, needs_none, own, secrets))
     for label, orphans in stored.items():
-        identity = api.ApplicationSpec(name=label, layout=descriptions.SITE)
+        identity = api.ApplicationSpec(name=label, layout=layouts.SITE)
         result.append(OldApplication(namespace, identity, label, True, {}, orphans))
     return result
 

@@ -16,7 +16,7 @@ from holdfast.api.applications.v1 import applications_pb2 as api
 from holdfast.api.errors import ApiError
 from holdfast.applications.controller.migration import stored_plans
 from holdfast.applications.controller.migration.stored_plans import DAMAGE, OldPlan, OldRelease
-from holdfast.applications.model import descriptions, records, validation
+from holdfast.applications.model import layouts, records, validation
 from holdfast.applications.model.names import WORKLOADS
 from holdfast.applications.model.records import (
     PlannedStep,
@@ -117,7 +117,7 @@ def release_of(
         request.overrides.CopyFrom(overrides)
     else:
         request.description.CopyFrom(spec)
-    if spec.layout != descriptions.SITE and (old is None or old.summary == "compose up"):
+    if spec.layout != layouts.SITE and (old is None or old.summary == "compose up"):
         request.options.unwatched = True
     status.number, status.phase, status.fallback = number, ReleasePhase.SUCCEEDED, fallback
     status.since.seconds = old.since if old else int(now)

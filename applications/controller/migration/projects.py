@@ -17,16 +17,16 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.applications.v1 import applications_pb2 as api
 from holdfast.api.apps.v1.apps_pb2 import Deployment
 from holdfast.api.batch.v1.batch_pb2 import CronJob, Job
-from holdfast.api.objects import completion
+from holdfast.api.objects import completion, reloader
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.api.objects.labels import ARCHITECTURE_LABEL
-from holdfast.applications.compiler.workloads import RELOAD_ANNOTATION
 from holdfast.applications.compose.disclosures import SECRET_LABEL
 from holdfast.applications.controller.migration import manifests, mounts, networks, services
 from holdfast.applications.model import (
     descriptions,
+    layouts,
     names,
     objects,
     shared_pods,
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 _DERIVED = (
     *services.POLICY,
     DEPENDS_ON,
-    RELOAD_ANNOTATION,
+    reloader.AUTO,
     manifests.BUILT_AS,
     names.COPIED_FROM,
     names.DIGEST_ANNOTATION,
@@ -105,7 +105,7 @@ class _ProjectReader:
 
     def __init__(self, state: ReleasedObjects) -> None:
         self._state = state
-        self._spec = api.ApplicationSpec(name=state.name, layout=descriptions.PROJECT)
+        self._spec = api.ApplicationSpec(name=state.name, layout=layouts.PROJECT)
         self._description = Description(
             self._spec, api.ApplicationValues(), api.ApplicationOverrides()
         )

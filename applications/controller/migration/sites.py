@@ -28,7 +28,7 @@ from holdfast.applications.compose.processes import TemplateWriter
 from holdfast.applications.compose.procfiles import RELEASE
 from holdfast.applications.controller.migration import manifests, services
 from holdfast.applications.controller.migration.stored_plans import DAMAGE
-from holdfast.applications.model import descriptions, names, objects, templates, validation
+from holdfast.applications.model import layouts, names, objects, templates, validation
 from holdfast.applications.model.descriptions import WEB, Description
 from holdfast.applications.model.records import ReleaseRecord
 
@@ -65,7 +65,7 @@ def reconstruct(state: ReleasedObjects) -> ReleaseRecord:
 
 
 def _describe(state: ReleasedObjects, web: Deployment | None, commands: _Commands) -> Description:
-    spec = api.ApplicationSpec(name=state.name, layout=descriptions.SITE)
+    spec = api.ApplicationSpec(name=state.name, layout=layouts.SITE)
     description = Description(spec, api.ApplicationValues(), api.ApplicationOverrides())
     main = spec.services.add(name=state.name, process=WEB, image=UNKNOWN_IMAGE)
     main.pod.terminationGracePeriodSeconds = SITE_GRACE_S
@@ -75,7 +75,7 @@ def _describe(state: ReleasedObjects, web: Deployment | None, commands: _Command
         paths = _read_program(main, web)
     for path in dict.fromkeys(filter(None, paths)):
         main.mounts.add(
-            path=path, volume=spec.volumes.add(name=names.site_volume(spec.name, path)).name
+            path=path, volume=spec.volumes.add(name=names.shared_volume(spec.name, path)).name
         )
     for process in sorted(commands.keys() - {WEB, RELEASE}):
         worker = spec.services.add()
@@ -114,7 +114,7 @@ def _read_program(service: api.ApplicationService, web: Deployment) -> list[str]
     return [
         mount.mountPath
         for mount in container.volumeMounts
-        if claims.get(mount.name) == names.site_volume(service.name, mount.mountPath)
+        if claims.get(mount.name) == names.shared_volume(service.name, mount.mountPath)
     ]
 
 
@@ -156,7 +156,7 @@ def _path_of(site: str, claim: str) -> str:
         ]
     else:
         candidates = []
-    return next((path for path in candidates if names.site_volume(site, path) == claim), "")
+    return next((path for path in candidates if names.shared_volume(site, path) == claim), "")
 
 
 def _add_helpers(spec: Tree, running: Tree) -> None:

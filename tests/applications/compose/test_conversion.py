@@ -13,7 +13,7 @@ from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.applications.commands.images import builds
 from holdfast.applications.compiler import ExistingClaim
 from holdfast.applications.compose.description import DescribeOptions
-from holdfast.applications.model import names, one_off
+from holdfast.applications.model import layouts, names, one_off
 from holdfast.node.specs import environment
 from holdfast.runtime.images import builtin
 from tests.applications.compose import compiling, corpus
@@ -186,7 +186,7 @@ def test_long_names_stay_distinct() -> None:
 
 
 def test_projects_with_similar_names_do_not_select_each_other() -> None:
-    assert len({names.project_selector(name) for name in ("app", "app_", "app-")}) == 3
+    assert len({layouts.project(name).owner for name in ("app", "app_", "app-")}) == 3
 
 
 @pytest.mark.parametrize("path", ["secrets/db", "conf/api_token", "conf/signing.key"])

@@ -23,7 +23,15 @@ from holdfast.applications.compose.folders import PackedFolder
 from holdfast.applications.compose.known_values import KnownValues
 from holdfast.applications.compose.projects import ComposeProject
 from holdfast.applications.compose.reading import DescribeOptions
-from holdfast.applications.model import inventory, kinds, names, objects, overrides, records
+from holdfast.applications.model import (
+    inventory,
+    kinds,
+    layouts,
+    names,
+    objects,
+    overrides,
+    records,
+)
 from holdfast.applications.model.descriptions import Description
 from holdfast.applications.operations import operations, variables
 from holdfast.applications.operations.client import ReleaseRequest
@@ -91,7 +99,7 @@ class Client:
     @property
     def stored(self) -> dict[str, bytes]:
         """The stored variables, with the staged ones."""
-        name = names.stored_secret(NAME, is_site=False)
+        name = layouts.project(NAME).stored_secret
         entry = self._machine.cache.get("secrets", self.namespace, name)
         return {} if entry is None else dict(entry.message.data)
 

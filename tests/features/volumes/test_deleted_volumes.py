@@ -11,7 +11,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects.storage import claims, deleted
 from holdfast.api.rpc.v1 import deleted_volumes_pb2 as wire
 from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage
-from holdfast.applications.model import descriptions, stored_variables
+from holdfast.applications.model import layouts, stored_variables
 from holdfast.control.controllers.persistentvolume import (
     ClaimBinder,
     VolumeLifecycleController,
@@ -105,7 +105,7 @@ class Team:
         await world.change(
             claims.CLAIMS,
             "data",
-            lambda each: each.metadata.labels.update(descriptions.labels_of(SHOP)),
+            lambda each: each.metadata.labels.update(layouts.of(SHOP).labels),
         )
         await self.store(KEY=b"first")
         await world.settle(agents=False)
@@ -313,7 +313,7 @@ async def test_the_variables_come_back_with_the_volume(team):
     await team.world.create(claims.CLAIMS, claim(volumeName=name))
     assert (await team.adopt(name, EDITOR)).restored_variables == ["KEY"]
     assert team.secrets() == {STORED: {"KEY": b"old"}}
-    assert team.world.get("secrets", STORED).metadata.labels == descriptions.labels_of(SHOP)
+    assert team.world.get("secrets", STORED).metadata.labels == layouts.of(SHOP).labels
 
 
 async def test_a_value_that_was_stored_since_stays_and_the_earlier_one_is_saved(team):
