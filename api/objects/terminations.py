@@ -11,6 +11,7 @@ import re
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import readiness
+from holdfast.api.objects.application_labels import application_in
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1 import core_pb2 as core
@@ -24,6 +25,9 @@ _LOST_BY_RUNTIME = "Unknown"
 RESTARTED_BY_OPERATION = "RestartedByOperation"
 """The reason in the terminated state of a container that an Operation restarted."""
 _STOPS = (RESTARTED_BY_OPERATION, readiness.NODE_STOPPED, STATUS_UNKNOWN, _LOST_BY_RUNTIME)
+
+RECYCLED_AFTER_S = 10
+"""The shortest run after which an exit with 0 is not repeated at once. Docker counts the same."""
 
 _EXEC_FAILURE = re.compile(
     r"(exec /.{1,256}|\S{1,64} exec user process caused|.{0,8}exec container process .{1,300}"
@@ -40,13 +44,27 @@ def was_stopped(termination: core.ContainerStateTerminated) -> bool:
     return termination.reason in _STOPS
 
 
+def has_recycled(pod: core.Pod, status: core.ContainerStatus) -> bool:
+    """Return whether a service of an application has ended a run with 0 in order to start again.
+
+    Workers do that after some jobs, to free their memory.
+    """
+    last_run = status.lastState.terminated
+    return (
+        last_run.reason == "Completed"
+        and last_run.finishedAt.seconds >= last_run.startedAt.seconds + RECYCLED_AFTER_S
+        and pod.spec.restartPolicy == "Always"
+        and application_in(pod.metadata.labels) is not None
+    )
+
+
 def restarted_without_fault(pod: core.Pod, status: core.ContainerStatus) -> bool:
     """Return whether a container's last restart has another cause than a crash.
 
     That includes an init container which runs again because its pod has started over.
     """
     last_run, ended = status.lastState.terminated, status.state.terminated
-    if was_stopped(last_run) or was_stopped(ended):
+    if was_stopped(last_run) or was_stopped(ended) or has_recycled(pod, status):
         return True
     init = next((item for item in pod.spec.initContainers if item.name == status.name), None)
     if init is None:

@@ -1,9 +1,10 @@
 """Finds the crashes that fail a release (I22).
 
-The first crash of a new pod does, with one exception. Many programs exit while their database is
-not up yet, and rely on being restarted. An exit is therefore excused if its run began before
-another service of the same release was up. The release then stays open until the program has run
-for clearly longer than it did before.
+An exit with 0 is a crash only if it follows the previous exit at once. The first crash of a new pod
+fails its release, with one exception. Many programs exit while their database is not up yet, and
+rely on being restarted. An exit is therefore excused if its run began before another service of the
+same release was up. The release then stays open until the program has run for clearly longer than
+it did before.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -144,7 +145,7 @@ class CrashWatch:
                     status.lastState.HasField("terminated")
                     and ended_at >= max(self._started_at, node_ready_at)
                     and not terminations.restarted_without_fault(pod, status)
-                    and (ended.exitCode or status.name not in finite)
+                    and (ended.exitCode or (status.name not in finite and _has_repeated(status)))
                 ):
                     yield ContainerCrash(pod, status, ended.startedAt.seconds or ended_at, ended_at)
 
@@ -209,3 +210,8 @@ class CrashWatch:
         if (ready_at := provider.ready_at()) is None:
             return math.inf
         return ready_at + START_UP_S[min(need, ServiceNeed.LIKELY), provider.is_probed]
+
+
+def _has_repeated(status: core.ContainerStatus) -> bool:
+    """Return whether a container's last exit was not its first. Only a start counts an exit."""
+    return status.restartCount + (not status.state.HasField("running")) > 1

@@ -58,7 +58,7 @@ class SiteWatch:
         self._namespace, self._started_at = namespace, started_at
         self._spec, self._served = spec, [*filter(is_served, spec.services)]
         self._needed: dict[tuple[str, ...], bool] = {}  # by the services of a workload
-        self._steady: frozenset[str] | None = None  # unchanged, and working at the start
+        self._steady: frozenset[str] | None = None  # working at the start
 
     def note_disturbances(
         self,
@@ -70,8 +70,10 @@ class SiteWatch:
         if not self._served:
             return
         if self._steady is None:
-            steady = (each.message for each in unchanged if _is_steady(each.message, now))
-            self._steady = frozenset(each.metadata.name for each in steady)
+            # A release command's step awaits the database, although it may not have changed.
+            awaited = (each.entry.message for each in released if not each.is_job)
+            deployments = (*awaited, *(each.message for each in unchanged))
+            self._steady = frozenset(d.metadata.name for d in deployments if _is_steady(d, now))
         times = [self.calm_at]
         for message, services in unchanged:
             # A proxy's own health check may fail because of the service behind it.

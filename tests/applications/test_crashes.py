@@ -110,14 +110,28 @@ async def test_a_lost_node_and_an_eviction_are_no_crashes():
     assert (await shop.finish()).phase == "Succeeded"
 
 
-@pytest.mark.parametrize(("restart", "phase"), [("no", "Succeeded"), ("always", "Failed")])
-async def test_only_a_service_that_may_finish_may_exit_with_0(restart, phase):
+async def test_a_service_that_may_finish_may_exit_with_0():
     shop = await WatchedShop.create()
-    await shop.deploy({"app": service("app:1", restart=restart)})
+    await shop.deploy({"app": service("app:1", restart="no")})
     await shop.crash("app", 0, "Completed")
-    if restart == "no":
-        await shop.report(shop.pod("app"), lambda status: setattr(status, "phase", "Succeeded"))
-    assert (await shop.finish()).phase == phase
+    await shop.report(shop.pod("app"), lambda status: setattr(status, "phase", "Succeeded"))
+    assert (await shop.finish()).phase == "Succeeded"
+
+
+@pytest.mark.parametrize(
+    ("runs_s", "phase"),
+    [([1], "Watching"), ([12] * 7, "Succeeded"), ([1, 1], "Failed"), ([12, 2], "Failed")],
+)
+async def test_an_exit_with_0_is_a_crash_only_if_it_repeats_at_once(runs_s, phase):
+    shop = await WatchedShop.create()
+    await shop.deploy({"app": service("app:1")})
+    await shop.start("app")
+    for run_s in runs_s:
+        await shop.world.wait(run_s)
+        await shop.crash("app", 0, "Completed")
+    await shop.world.wait(2)
+    assert shop.last.phase == phase
+    assert phase == "Failed" or not shop.diagnose("deployments.apps", "app").lasting()
 
 
 @pytest.mark.parametrize("declared", [{}, {"depends_on": ["db"]}])

@@ -97,13 +97,18 @@ async def test_the_gap_of_a_service_behind_a_proxy_fails_nothing(proxy):
     assert shop.last.phase == "Succeeded"
 
 
-async def test_the_outage_of_an_unchanged_database_fails_nothing():
-    def described(code):
-        return {"web": site(code, 20), "db": service("db:1", 20, **DATA)}
+@pytest.mark.parametrize("command", [{}, {"release": "migrate"}])
+async def test_the_outage_of_an_unchanged_database_fails_nothing(command):
+    def described(code, **settings):
+        web = site(code, 20)
+        web["x-holdfast"] |= settings
+        return {"web": web, "db": service("db:1", 20, **DATA)}
 
     shop = await visited(described("app:1"))
     await shop.visit(2, GOOD, each=50)
-    await shop.deploy(described("app:2"))
+    await shop.deploy(described("app:2", **command))
+    if command:
+        await shop.end_command("Succeeded")
     await shop.set_ready("db", is_ready=False)
     await shop.visit(25, ERROR, each=50)
     await shop.set_ready("db", is_ready=True)

@@ -48,7 +48,8 @@ def is_stable(context: DiagnosisContext, pod: core.Pod) -> bool:
     for status in pod.status.containerStatuses:
         is_probed = status.name in probed or first_request.of_container(pod, status.name)
         needed_s = 0.0 if is_probed or context.trusts_starts else STABLE_S
-        needed_s = STABLE_AFTER_RESTART_S if status.restartCount else needed_s
+        if status.restartCount and not terminations.has_recycled(pod, status):
+            needed_s = STABLE_AFTER_RESTART_S
         if needed_s and context.now - status.state.running.startedAt.seconds < needed_s:
             return False
     return True
@@ -158,7 +159,7 @@ def _is_crash_looping(
         return False
     is_terminated = status.state.HasField("terminated")
     last_run = (status.state if is_terminated else status.lastState).terminated
-    if pod_problems.was_stopped(last_run):
+    if pod_problems.was_stopped(last_run) or terminations.has_recycled(pod, status):
         return False
     runs_forever = pod.spec.restartPolicy == "Always" and status in pod.status.containerStatuses
     # A crash from before the wait may have the very cause that the caller has just removed.
