@@ -29,7 +29,7 @@ STORED_ENV_FILES = 14
 """The format from which releases have the values of env files in stored variables."""
 VOLUME_FILLS = 14
 """The format from which every scheduler keeps pods with volume fills off older nodes."""
-RUN_STATES = 15
+RUN_STATES = 14
 """The format from which a run state is written as one annotation."""
 KNOWN = 14
 """The newest format that this program reads and writes."""

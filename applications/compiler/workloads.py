@@ -20,13 +20,12 @@ from holdfast.api.apps.v1.apps_pb2 import Deployment, DeploymentStrategy
 from holdfast.api.batch.v1.batch_pb2 import CronJob, Job, JobSpec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import (
-    completion,
     config_hashes,
     configuration,
     first_request,
-    kept_pods,
     reloader,
     rollouts,
+    run_states,
     templates,
 )
 from holdfast.api.objects.dependencies import DEPENDS_ON
@@ -167,7 +166,7 @@ def _merge_fields(ours: Message, theirs: Message, guest: PodDraft) -> None:
 def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> Deployment:
     pod, deployment = members[0], Deployment()
     if pod.service.mode == ServiceMode.FINITE and len(members) == 1:
-        template.metadata.annotations[completion.MAY_COMPLETE] = "true"
+        template.metadata.annotations[run_states.MAY_COMPLETE] = "true"
     spec, annotations = deployment.spec, deployment.metadata.annotations
     spec.replicas = descriptions.replicas_of(pod.service)
     spec.selector.matchLabels.update(pod.selector)
@@ -179,7 +178,7 @@ def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> 
         annotations[names.PORTS_ANNOTATION] = ",".join(map(str, ports))
     annotations.update(_rollback_annotations(members))
     for member in (each for each in members if each.service.HasField("maxRestarts")):
-        annotations[completion.MAX_RESTARTS] = str(member.service.maxRestarts)
+        annotations[run_states.MAX_RESTARTS] = str(member.service.maxRestarts)
         if len(members) > 1:
             reason = "services that share a network are always restarted; write unless-stopped"
             member.refuse("restart", reason)
@@ -281,7 +280,7 @@ def _job(pod: PodDraft, template: core.PodTemplateSpec) -> Job:
     job.metadata.annotations[names.DIGEST_ANNOTATION] = _digest(compilation, [spec, *variables])
     if not compilation.facts.is_portable:
         digest = _digest(compilation, [*config_hashes.by_container(template).values(), *variables])
-        job.spec.template.metadata.annotations[kept_pods.CONFIG_HASH] = digest
+        job.spec.template.metadata.annotations[run_states.CONFIG_HASH] = digest
     return job
 
 

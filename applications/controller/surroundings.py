@@ -15,6 +15,7 @@ from holdfast.api.features.gateway.ingress import classes
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.applications.model import kinds, layouts, names, observation, records
+from holdfast.control.store import formats
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
@@ -50,7 +51,7 @@ def observer(
     needs_class = is_offered and not any(map(classes.is_default, offered))
     application = view.get(kinds.APPLICATIONS, namespace, release.spec.application)
     original = application.message.status.copiedFrom if application else ""
-    policy = policy_of(view, namespace)
+    policy, storage_format = policy_of(view, namespace), formats.in_view(view)
 
     def observe(spec: ApplicationSpec) -> ObservedApplication:
         found = {key: entry.message for key, entry in entries.items()}
@@ -60,6 +61,7 @@ def observer(
             ingress_class=gateway.CLASS_NAME if needs_class else "",
             original=original,
             policy=policy,
+            storage_format=storage_format,
         )
 
     return observe

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from holdfast.api import release
 from holdfast.api.objects import ownership_labels
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
@@ -39,6 +40,8 @@ class ObservedApplication:
     """The namespace from which the Application says that it was copied."""
     policy: NamespacePolicy = field(default_factory=NamespacePolicy)
     """What the namespace allows. A client that may not read it assumes everything."""
+    storage_format: int = release.KNOWN
+    """The data format that the cluster writes. A client does not ask, because it writes no plan."""
 
     @cached_property
     def live(self) -> LiveTrees:

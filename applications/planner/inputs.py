@@ -59,7 +59,7 @@ class PlanInputs:
     @property
     def state_layout(self) -> run_states.StateLayout:
         """How run states are written, both into the objects and into the release's record."""
-        return run_states.StateLayout.OLD_KEYS
+        return run_states.workload_layout(self.observed.storage_format)
 
     @property
     def flags(self) -> str:

@@ -146,16 +146,11 @@ sections:
       certificate-order: Secret | The order that its certificate came from.
       set-by: BackupSchedule | The user who last set a [team's own schedule](../guides/application-data.md#back-up-every-night).
       certificate-renewal: Secret | When its issuer wants the certificate [replaced](certificates.md#revoked-certificates).
-      completed: Pod, Deployment | It has ended under `may-complete` or `max-restarts`, or the pod has `stop`.
-      keep-pods: Deployment | `app stop` or `compose stop` has taken its replicas away, so its pods [stay with their files](compose.md#files-outside-volumes).
-      stop: Pod | Its node stops its containers, and it succeeds.
       run-state: Deployment, Job, CronJob, Pod | Whether it was stopped or has ended, and whose [files](compose.md#files-outside-volumes) a pod takes over, as JSON.
+      stopped never-started keep-pods completed failed stop files-from changed-containers: Deployment, Job, CronJob, Pod | The same state as 0.5.0 stores it. They are still read, and written until its [upgrade](upgrades.md#version-skew) is complete.
       restartedAt: Pod template | When `app restart` or `compose restart` replaced its pods. Unlike `rollout restart`, that lets them hand their files on.
       scheduled-since: CronJob | When an application's task was last resumed or given another schedule. No earlier run is due.
-      files-from: Pod | The UID of the stopped pod whose files it takes over.
-      changed-containers: Pod | Its containers that begin with their image's files nonetheless.
       config-hash: Pod of a Job | A service's next run takes over its files if it has the same value.
-      failed: Deployment | The last failure for which it has lost a replica under `max-restarts`.
       completed-before-restore: Job | It was complete in the backup.
       configuration-record: Workload | The copies of its configuration.
       copied-from: A Placement's record | The version from which it was copied.
@@ -193,8 +188,6 @@ sections:
       described-digest: An application's object | The digest of the description that wrote it. If that is not the recorded one, the next release replaces its edits.
       application-generation: ApplicationRelease | The UID and generation of the Application whose spec it releases.
       repeats-release: ApplicationRelease | The release whose variables or hosts it repeats after a rollback.
-      stopped: Deployment, Job, CronJob | `app stop` or `compose stop` has stopped it, and `app start` gives it this many pods. Releases leave it stopped.
-      never-started: Deployment, Job | `compose create` has made it, and it has not been started since.
       grace-period-seconds: Pod | It replaces the pod's grace period, as `compose stop --timeout` does. With `0`, a deletion kills the containers at once.
       maintenance-services: Application | The services in maintenance, separated by commas, or `*`. Their new Ingresses are in maintenance too.
       stable-addresses: Pod template | It was restarted once, to drop the addresses of pods from before 0.5.0.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.features.gateway import exposure
-from holdfast.api.objects import completion, owners, readiness
+from holdfast.api.objects import owners, readiness, run_states
 from holdfast.api.values import names
 from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.applications.controller.dashboard import requests
@@ -136,7 +136,7 @@ def _size_of(workload: UnknownObject) -> dict[str, int | bool]:
     kind, spec = workload.DESCRIPTOR.name, workload.spec
     if kind != "Deployment":
         return {"replicas": 0, "isStopped": kind == "CronJob" and spec.suspend}
-    is_stopped = not (spec.replicas or completion.has_completed(workload))
+    is_stopped = not (spec.replicas or run_states.has_completed(workload))
     return {"replicas": spec.replicas, "isStopped": is_stopped}
 
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.applications.v1 import applications_pb2 as api
 from holdfast.api.apps.v1.apps_pb2 import Deployment
 from holdfast.api.batch.v1.batch_pb2 import CronJob, Job
-from holdfast.api.objects import completion, reloader
+from holdfast.api.objects import reloader, run_states
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.first_request import FIRST_REQUEST
@@ -171,7 +171,7 @@ class _ProjectReader:
             values = services.values_of(self._description, owner.name)
             owner.releaseCommand.extend(_hidden(values, "RELEASE", shlex.split(text), shown=1))
         owner.annotations.update(self._public(owner, annotations, _DERIVED))
-        derived = (FIRST_REQUEST, completion.MAY_COMPLETE)
+        derived = (FIRST_REQUEST, run_states.MAY_COMPLETE)
         owner.pod.annotations.update(self._public(owner, template.metadata.annotations, derived))
         return owner
 
@@ -292,7 +292,7 @@ def _condition(kind: str, suffix: str) -> DependencyCondition:
 def _read_lifetime(service: api.ApplicationService, workload: ServiceWorkload) -> None:
     if isinstance(workload, Deployment):
         replicas = workload.spec.replicas if workload.spec.HasField("replicas") else 1
-        if completion.MAY_COMPLETE in workload.spec.template.metadata.annotations:
+        if run_states.MAY_COMPLETE in workload.spec.template.metadata.annotations:
             service.mode = ServiceMode.FINITE
     else:
         if isinstance(workload, CronJob):

@@ -16,7 +16,7 @@ from holdfast.api.client import Client
 from holdfast.api.features.backups.restore import plan
 from holdfast.api.features.backups.restore.objects import BackupContents, RestoreScope
 from holdfast.api.features.backups.restore.runner import RestoreRunner
-from holdfast.api.objects import old_releases
+from holdfast.api.objects import old_releases, run_states
 from holdfast.applications.model.kinds import APPLICATIONS, RELEASES
 from holdfast.control import restore
 from holdfast.control.store.replicated.loader import InitialState
@@ -148,6 +148,47 @@ def test_a_project_of_the_last_release_is_deployed_unchanged_and_undone(
     assert project.pods() == pods
     assert project.variables() == VARIABLES
     project.assert_undo_replaces_only_web()
+
+
+def test_both_releases_stop_and_start_a_service_at_each_stage_of_an_upgrade(
+    lab: MixedVersionCluster, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    old = builds.released(tmp_path_factory.mktemp("released"))
+    project = deployed_twice(lab, old, tmp_path)
+
+    def switch(build: Build, name: str) -> None:
+        program = lab.members["c1"] if name == "control" else lab.agents[0]
+        program.stop()
+        program.start(build, name)
+
+    def stop(client: Build) -> str:
+        uid = project.pods()["web"][0]
+        # In 0.5.0, only `compose stop` keeps the pods.
+        command = ("compose", "-p", "shop") if client is old else ("app",)
+        lab.holdfast(*command, "stop", "web", build=client)
+        return uid
+
+    def start(client: Build, uid: str) -> set[str]:
+        """Start the service, and return the annotations that name the stopped pod."""
+        assert "Stopped" in lab.holdfast("app", "status", build=client)
+        lab.holdfast("app", "start", "web", build=client)
+        assert project.pods()["web"][0] != uid
+        marks = (pod["metadata"].get("annotations", {}) for pod in lab.items("pods"))
+        return {key for each in marks for key, value in each.items() if uid in value}
+
+    old_key = {"holdfast.dev/files-from"}
+    assert start(old, stop(CURRENT)) == old_key
+    switch(CURRENT, "control")
+    assert start(CURRENT, stop(old)) == old_key
+    uid = stop(CURRENT)
+    switch(old, "control")
+    assert start(old, uid) == old_key
+    uid = stop(old)
+    switch(CURRENT, "control")
+    switch(CURRENT, "node")
+    lab.holdfast("upgrade", "finish")
+    assert start(CURRENT, uid) == {run_states.RUN_STATE}
+    assert start(CURRENT, stop(old)) == {run_states.RUN_STATE}
 
 
 @pytest.mark.parametrize("source", ["data directory", "backup file"])
