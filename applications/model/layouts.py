@@ -82,6 +82,11 @@ class ApplicationLayout(NamedTuple):
         """Its kind and name, such as "site web"."""
         return f"{self.kind.lower()} {self.name}"
 
+    @property
+    def pod_selector(self) -> str:
+        """A label selector that matches at least its pods."""
+        return ",".join(map("=".join, self.pod_labels.items())) or self.service_label
+
     def holder_of(self, service: str) -> str:
         """Return the service whose variables a service has."""
         return self.variables_holder or service

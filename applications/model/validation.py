@@ -23,7 +23,7 @@ from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
 from holdfast.api.objects.pods import defaults, runtime_options, sysctls, volume_options, volumes
 from holdfast.api.values import names as name_rules
 from holdfast.api.values import quantity
-from holdfast.applications.model import descriptions, templates
+from holdfast.applications.model import descriptions, layouts, templates
 from holdfast.applications.model.descriptions import DependencyCondition, ServiceMode, VolumeOrigin
 from holdfast.applications.model.layouts import PROJECT, SITE
 from holdfast.system.structures.sized_caches import sized_cache
@@ -88,7 +88,7 @@ def default_spec(spec: api.ApplicationSpec, name: str = "") -> None:
 
 def _default_service(spec: api.ApplicationSpec, service: api.ApplicationService) -> None:
     set_defaults(service, imagePullPolicy="IfNotPresent", mode=ServiceMode.SERVER)
-    if spec.layout == SITE:
+    if layouts.of(spec).has_processes:
         is_main = service.name == spec.name
         process = descriptions.WEB if is_main else service.name.removeprefix(f"{spec.name}-")
         set_defaults(service, process=process)

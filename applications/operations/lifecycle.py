@@ -224,7 +224,7 @@ def _replacement_patch(deployed: _Deployed, service: DeployedService, now: datet
     """Return the patch that replaces the pods. Those that stop first hand their files on."""
     from holdfast.api.rollout import history
 
-    discards_files = deployed.application.is_site or deployed.options.discards_files
+    discards_files = deployed.options.discards_files or not deployed.application.layout.keeps_files
     mark = RESTARTED_AT if discards_files else run_states.RESTARTED_AT
     patch = history.restart_patch(service.workload.message, now, mark)
     if sole_writers.must_not_overlap(deployed.spec, service.key, deployed.trees):
@@ -239,7 +239,7 @@ async def _restart_in_turn(
     from holdfast.applications.operations import container_restarts
 
     application, observer = deployed.application, deployed.observer
-    if observer is None or application.is_site:
+    if observer is None or not application.layout.keeps_files:
         return []
     pods = await services.list_pods(application)
     targets = [
@@ -302,7 +302,7 @@ async def stop(
     _check_files_are_saved(deployed, chosen)
     counts = {each.key: deployed.usual_replicas(each) for each in chosen}
     counts |= {each.key: deployed.replicas_on_start(each) for each in finished}
-    await _stop(deployed, chosen, counts, keeps_files=not application.is_site)
+    await _stop(deployed, chosen, counts, keeps_files=application.layout.keeps_files)
 
 
 async def start(

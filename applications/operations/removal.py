@@ -214,6 +214,7 @@ class _Remover:
 
     def __init__(self, application: ApplicationClient, progress: RemovalProgress | None) -> None:
         self._application, self._progress = application, progress
+        self._layout = application.layout
         self._client, self._namespace = application.client, application.namespace
         self.unstopped: list[str] = []
 
@@ -272,7 +273,7 @@ class _Remover:
         workloads, found = {item.name for item in doomed if item.is_workload}, {}
         for pod in (await self._client.list("pods", self._namespace)).objects:
             subject, metadata = self._subject_of(pod.metadata), pod.metadata
-            if subject is None or (subject not in workloads and self._application.is_site):
+            if subject is None or not (subject in workloads or self._layout.pod_labels):
                 continue
             if metadata.ownerReferences and readiness.pod_finished(pod):  # It goes with its owner.
                 continue
@@ -333,15 +334,15 @@ class _Remover:
                     self._report("Image", stored.spec.image)
 
     def _subject_of(self, pod: ObjectMeta) -> str | None:
-        """Return the service of a project's pod, the workload of any site's, or else None."""
-        if self._application.is_site:
-            is_of_site = names.PROCESS_ANNOTATION in pod.annotations
-            return pod.labels.get(names.SITE_LABEL) if is_of_site else None
-        is_own = self._application.is_named_by(pod)
-        return pod.labels.get(names.SERVICE_LABEL, "") if is_own else None
+        """Return the service label of a pod, or None if it cannot be the application's."""
+        if self._layout.pod_labels:
+            may_be_own = self._application.is_named_by(pod)
+        else:
+            may_be_own = names.PROCESS_ANNOTATION in pod.annotations
+        return pod.labels.get(self._layout.service_label, "") if may_be_own else None
 
     async def _wait_for_none(self, is_awaited: Callable[[Pod], bool], grace_s: float) -> bool:
-        selector = names.SITE_LABEL if self._application.is_site else self._application.selector
+        selector = self._layout.pod_selector
         listings = follow_list(self._client, "pods", self._namespace, labels=selector)
         with contextlib.suppress(TimeoutError):
             started_at = asyncio.get_running_loop().time()
@@ -370,13 +371,14 @@ async def _lent_claims(
     application: ApplicationClient, live: Sequence[ApplicationObject]
 ) -> set[ObjectName]:
     """Return the claims that something outside the application mounts."""
-    # A site's pods have only the name of their workload as a label.
+    layout = application.layout
+    # Pods that have no label in common are known only by the name of their workload.
     own = {application.name, *(item.name for item in live if item.is_workload)}
     return {
         (CLAIM, claim)
         for user in await claim_users.find(application.client, application.namespace)
         if not any(map(application.is_named_by, (user.metadata, user.pod_metadata)))
-        if not (application.is_site and user.pod_metadata.labels.get(names.SITE_LABEL) in own)
+        if layout.pod_labels or user.pod_metadata.labels.get(layout.service_label) not in own
         for claim in user.claims
     }
 
@@ -394,8 +396,8 @@ def _repositories(
     application: ApplicationClient, doomed: Sequence[ApplicationObject]
 ) -> Iterator[str]:
     """Yield the repositories into which `deploy` and `compose up` build for the application."""
-    if application.is_site:
-        yield name_rules.STORED_IMAGES + application.name
+    if repository := application.layout.repository:
+        yield repository
         return
     for spec in (item.template.spec for item in doomed if item.is_workload):
         for container in (*spec.initContainers, *spec.containers):
