@@ -36,7 +36,7 @@ from holdfast.applications.compose.reading import (
     ServiceReading,
     Tree,
 )
-from holdfast.applications.compose.traefik import labels, proxy
+from holdfast.applications.compose.traefik import proxy
 from holdfast.applications.model import descriptions, layouts, names, privileges, validation
 from holdfast.applications.model.descriptions import DependencyCondition, Description, ServiceMode
 
@@ -72,7 +72,10 @@ def describe_project(
         spec, own = reading.spec.services.add(name=name), values.services.add(name=name)
         services.append(ServiceReading(reading, name, project.services[name], spec, own))
         _describe_service(services[-1], bind_mounts, first_namers)
-    labels.describe(reading, services)
+    if any(map(proxy.labels_of, project.services.values())):
+        from holdfast.applications.compose.traefik import labels
+
+        labels.describe(reading, services)
     project.remarks.values.describe(values)
     for service in services:
         disclosures.describe_labels(service, values.stored)

@@ -20,8 +20,6 @@ def describe(reading: ProjectReading, services: Sequence[ServiceReading]) -> Non
     project = reading.project
     labels = {name: proxy.labels_of(service) for name, service in project.services.items()}
     merged = {key: value for own in labels.values() for key, value in own.items()}
-    if not merged:
-        return
     traefik = proxy.find(reading)
     defined = proxy.sections(merged, "http.middlewares") | traefik.file_middlewares()
     # One regular expression changes how the gateway orders the other paths of its host.
