@@ -15,12 +15,12 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Set
+from collections.abc import Collection, Container, Iterator, Mapping, MutableMapping, Set
 from typing import TYPE_CHECKING
 
 from holdfast.api.applications.v1.applications_pb2 import VariableOverride
 from holdfast.api.core.v1.core_pb2 import Secret
-from holdfast.api.errors import ApiError, Reason
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.messages import remove_where
 from holdfast.applications.model import descriptions, layouts, names, objects, overrides, templates
 from holdfast.applications.model.descriptions import Description
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
         ApplicationReleaseSpec,
         ApplicationService,
         ApplicationSpec,
+        ApplicationValues,
         ServiceValues,
     )
     from holdfast.applications.model.merge import Tree
@@ -182,65 +183,96 @@ def without_ended_shell(target: Description, current: Description) -> Descriptio
     return target
 
 
-def removed(description: Description, name: str, observed: ObservedApplication) -> Description:
-    """Return a description without a value, whether that is stored or is the last release's.
+def removed(
+    description: Description,
+    ended: Set[str],
+    observed: ObservedApplication,
+    optional: Container[str] = (),
+) -> Description:
+    """Return a description without some values, whether those are stored or the last release's.
 
-    A reference with a default gets that. A variable of the application's own code goes.
+    A reference with a default gets that. A variable of the application's own code goes. It is an
+    error if a name is not set, unless it is `optional`.
     """
-    uses, result, spec = (
-        VariableUses(description),
-        overrides.editable(description),
-        description.spec,
-    )
-    code = [each for each in spec.services if each.name in uses.code]
-    has_it = any(
-        name in uses.variables[each.name] or name in overrides.live_variables(spec, each, observed)
-        for each in code
-    )
-    holders = {each.name for each in code if has_it}
-    values = result.values
-    sources = [values.stored, values.references, values.shell]
-    sources += (own.references for own in values.services)
-    was_stored, is_known = name in values.stored, any(name in each for each in sources)
-    for source in (*sources, *(own.referenceTemplates for own in values.services)):
-        source.pop(name, None)
-    for record in values.interpolationFiles:
-        record.lines[:] = [line for line in record.lines if line.split(b"=")[0] != to_bytes(name)]
-    if not (is_known or holders):
-        overrides.code_services(description.spec)
-        raise ApiError(Reason.NOT_FOUND, f"the variable {name} is not set")
-    if was_stored:
-        value = description.values.stored[name]
-        holders |= {each for each, own in uses.values.items() if own.overrides.get(name) == value}
-    followers = {each for each, own in uses.values.items() if own.storedAs.get(name) == name}
-    with overrides.VariableEditor(result) as editor:
-        for service in holders | followers:
-            editor.clear(service, name)
-    unset = [
-        service
-        for service in holders | followers
-        if service in followers
-        or not (uses.fills_itself(service, name) and _has_default(result, service, name))
-    ]
-    with overrides.VariableEditor(result) as editor:
-        for service in unset:
-            editor.set(service, name, None)
-    needing = [
-        f"services.{service.name}.{key}"
-        for service in result.spec.services
-        if (key := descriptions.missing_references(result, service.name).get(name))
-    ]
-    if needing and holders and not was_stored:  # The others keep what the last deploy gave them.
-        result = overrides.editable(description)
-        with overrides.VariableEditor(result) as editor:
-            for service in holders:
-                editor.set(service, name, None)
-    elif needing:
+    if not ended:
+        return description
+    uses, spec, stored = VariableUses(description), description.spec, description.values.stored
+    holders = _holders_of(ended, description, uses, observed)
+    for name in sorted(ended - holders.keys()):
+        with tolerating(*[Reason.NOT_FOUND] * (name in optional)):
+            overrides.code_services(spec)
+            raise ApiError(Reason.NOT_FOUND, f"the variable {name} is not set")
+    result = _without(description, holders, uses)
+    needing: dict[str, str] = {}
+    for service in (each.name for each in spec.services):
+        for name, key in descriptions.missing_references(result, service).items():
+            needing.setdefault(name, f"services.{service}.{key}")
+    needed = sorted(needing.keys() & holders.keys())
+    if name := next((each for each in needed if each in stored or not holders[each]), ""):
         hint = "Only a deploy can take it from somewhere else, after `unset --stage`"
-        hint = hint if was_stored else f"To empty it, set {name}="
-        raise ApiError(Reason.BAD_REQUEST, f"{needing[0]} needs {name}. {hint}")
+        hint = hint if name in stored else f"To empty it, set {name}="
+        raise ApiError(Reason.BAD_REQUEST, f"{needing[name]} needs {name}. {hint}")
+    if needed:  # The other services keep what the last deploy gave them.
+        result = _without(description, {n: holders[n] for n in holders if n not in needing}, uses)
+        with overrides.VariableEditor(result) as editor:
+            for name in needed:
+                for service in holders[name]:
+                    editor.set(service, name, None)
     for own in result.values.services:
         _expand(own)
+    return result
+
+
+def _holders_of(
+    wanted: Set[str], description: Description, uses: VariableUses, observed: ObservedApplication
+) -> dict[str, set[str]]:
+    """Return the services that have each value as a variable. Unknown names are left out."""
+    spec, stored = description.spec, description.values.stored
+    code = [each for each in spec.services if each.name in uses.code]
+    in_code = {name for each in code for name in uses.variables[each.name]}
+    in_code.update(*(overrides.live_variables(spec, each, observed) for each in code))
+    known = wanted & in_code.union(*_sources_in(description.values))
+    holders = {name: {*uses.code} if name in in_code else set() for name in sorted(known)}
+    for service, own in uses.values.items():
+        for name, value in own.overrides.items():
+            if name in holders and stored.get(name) == value:
+                holders[name].add(service)
+    return holders
+
+
+def _sources_in(values: ApplicationValues) -> list[MutableMapping[str, bytes]]:
+    """Return the maps from which references get their values."""
+    own = (each.references for each in values.services)
+    return [values.stored, values.references, values.shell, *own]
+
+
+def _without(
+    description: Description, holders: Mapping[str, Set[str]], uses: VariableUses
+) -> Description:
+    """Return a copy without some values. `holders` has the services with a variable of each."""
+    result = overrides.editable(description)
+    values, encoded = result.values, {*map(to_bytes, holders)}
+    for source in (*_sources_in(values), *(own.referenceTemplates for own in values.services)):
+        for name in holders.keys() & source.keys():
+            del source[name]
+    for record in values.interpolationFiles:
+        record.lines[:] = [line for line in record.lines if line.split(b"=")[0] not in encoded]
+    followed = {
+        (service, name)
+        for service, own in uses.values.items()
+        for name, key in own.storedAs.items()
+        if name == key and name in holders
+    }
+    held = followed | {(service, name) for name in holders for service in holders[name]}
+    with overrides.VariableEditor(result) as editor:
+        for service, name in held:
+            editor.clear(service, name)
+    missing = {each: descriptions.missing_references(result, each) for each in uses.values}
+    with overrides.VariableEditor(result) as editor:
+        for service, name in sorted(held):
+            has_default = uses.fills_itself(service, name) and name not in missing[service]
+            if (service, name) in followed or not has_default:
+                editor.set(service, name, None)
     return result
 
 

@@ -21,7 +21,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationValues,
     ReleaseOptions,
 )
-from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.model import (
@@ -96,13 +96,12 @@ def _overridden(
 ) -> NextDescription:
     """Return the description with the request's overrides, and with all staged variables."""
     spec, released = previous.spec, previous.values.stored
-    named, description = stored_variables.named_in(request), previous
+    named = stored_variables.named_in(request)
     stored = dict(stored_variables.present(spec, observed, released))
     unstaged = {name for name in named if stored.pop(name, None) is not None} - released.keys()
     stored |= {name: values.stored[name] for name in named if name in values.stored}
-    for name in sorted({*released, *named} - stored.keys()):
-        with tolerating(*[Reason.NOT_FOUND] * (name in unstaged)):
-            description = stored_variables.removed(description, name, observed)
+    ended = {*released, *named} - stored.keys()
+    description = stored_variables.removed(previous, ended, observed, optional=unstaged)
     description = stored_variables.applied(description, stored, named)
     stored_variables.check_used(description, named & stored.keys())
     description = overrides.applied(description, request.overrides, values, observed)

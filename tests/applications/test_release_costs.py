@@ -54,10 +54,16 @@ def dry_run(count):
 
 def store(count):
     stored = {f"VAR_{index}": b"value" for index in range(count)}
-    stored_variables.applied(describe(project(2)), stored, stored.keys())
+    return stored_variables.applied(describe(project(2)), stored, stored.keys())
 
 
-@pytest.mark.parametrize(("work", "count"), [(dry_run, 10), (store, 200)])
+def unset(count):
+    description, observed = store(count), ObservedApplication("default")
+    result = stored_variables.removed(description, {*description.values.stored}, observed)
+    assert not result.values.stored
+
+
+@pytest.mark.parametrize(("work", "count"), [(dry_run, 10), (store, 200), (unset, 200)])
 def test_work_is_linear(work, count):
     work(2)
     assert calls_of(work, 5 * count) < 5.2 * calls_of(work, count)
