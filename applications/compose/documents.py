@@ -23,7 +23,7 @@ from holdfast.api import codec
 from holdfast.api.codec import yaml_scalars
 from holdfast.applications.compose import anchors
 from holdfast.applications.compose.errors import invalid, located
-from holdfast.applications.compose.short_forms import ALL_ADDRESSES
+from holdfast.system.network.ip_families import ALL_ADDRESSES
 from holdfast.system.structures.sized_caches import sized_cache
 
 DEPTH_MAX = 64

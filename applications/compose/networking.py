@@ -13,6 +13,7 @@ from holdfast.api.values.names import ip, search_domain, subdomain
 from holdfast.applications.compose import extension, short_forms
 from holdfast.applications.compose.reading import ProjectReading, ServiceReading, Tree
 from holdfast.applications.model.http_ports import parse_port, usual_port
+from holdfast.system.network.ip_families import ALL_ADDRESSES
 
 _HOST_GATEWAY = "host-gateway"
 _PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
@@ -125,7 +126,7 @@ def _publish(service: ServiceReading, ports: Iterable[Tree]) -> None:
         entry = service.spec.ports.add(port=port["target"], protocol=_protocol(port))
         choices = short_forms.port_range(port.get("published", "0"))
         host_ip = port.get("host_ip", "")
-        host_ip = "" if host_ip == short_forms.ALL_ADDRESSES else host_ip
+        host_ip = "" if host_ip == ALL_ADDRESSES else host_ip
         if choices[0] and (len(choices) == 1 or replicas <= 1):
             used = taken.setdefault((host_ip, entry.protocol), set())
             entry.hostPort = next((number for number in choices if number not in used), 0)

@@ -13,7 +13,6 @@ from typing import Any
 
 from holdfast.api.values import times
 
-ALL_ADDRESSES = "0.0.0.0"  # noqa: S104
 PORTS_MAX = 1024
 """The limit on the ports of one range."""
 _PORT = re.compile(r"(?:(?:(.*):)?([^:]*):)?([^:/]+)(?:/(\w*))?")

@@ -1,4 +1,4 @@
-"""The gRPC service Applications, whose dry run refuses a mistake before anything is built.
+"""The gRPC method Applications/Plan, whose dry run refuses a mistake before anything is built.
 
 A plan shows the live objects and Secrets of an application, so its caller must be allowed to list
 them (I15). It is made in a thread, and only a few calls are in progress at once (I18).
@@ -23,7 +23,6 @@ from holdfast.api.rpc.v1.applications_pb2 import (
     ReleasePlanReply,
     ReleasePlanRequest,
 )
-from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.applications.controller import authorship, release_writes, surroundings
 from holdfast.applications.model import kinds, names, previews, records, validation
 from holdfast.applications.planner import planner
@@ -34,6 +33,7 @@ from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
     from holdfast.api.identity import Identity
+    from holdfast.api.transport.handlers import MethodHandler
     from holdfast.control.cache import Cache
     from holdfast.control.cluster.manager import RpcGuards
 
@@ -45,7 +45,7 @@ _READ = (kinds.RELEASES, *map(records.resource_of, names.API_VERSIONS))
 
 
 class PlanService:
-    """Implements holdfast.api.rpc.v1.Applications."""
+    """Implements the method Plan of holdfast.api.rpc.v1.Applications."""
 
     def __init__(self, cache: Cache, rpc: RpcGuards) -> None:
         self._cache, self._rpc = cache, rpc
@@ -53,12 +53,11 @@ class PlanService:
         self._compiled = CompileCache()
         self._turn = asyncio.Lock()
 
-    def handler(self) -> ServiceHandler:
-        """Return the handler to register with the gRPC server."""
-        plan = client_streaming_handler(
+    def handler(self) -> MethodHandler:
+        """Return the handler of the method."""
+        return client_streaming_handler(
             "Applications/Plan", self._rpc.authenticate, ReleasePlanRequest, self.plan
         )
-        return ServiceHandler(previews.SERVICE, {"Plan": plan})
 
     async def plan(
         self, parts: AsyncIterator[ReleasePlanRequest], caller: Identity

@@ -18,6 +18,7 @@ from holdfast.api.messages import copy_of
 from holdfast.api.objects import owners
 from holdfast.applications.controller.authorship import CONTROLLER, Access
 from holdfast.applications.model import kinds, maintenance_marks, objects, observation
+from holdfast.applications.model.kinds import RELEASE_KIND
 from holdfast.applications.model.service_workloads import has_ended
 from holdfast.control.controllers.reconcile import Decision, WriteAction
 from holdfast.control.registry.addresses import services as service_addresses
@@ -38,7 +39,6 @@ if TYPE_CHECKING:
 MESSAGE_BYTES_MAX = 8000
 POLL_S = 1.0
 """How often an unfinished release checks its deadlines."""
-RELEASE_KIND = "ApplicationRelease"
 
 log = structlog.get_logger()
 

@@ -1,4 +1,4 @@
-"""Adds the dry run of releases, and the migration, whose code is loaded only when it is needed."""
+"""Adds the gRPC service Applications, and the migration, which is loaded only when it is needed."""
 
 from __future__ import annotations
 
@@ -9,10 +9,14 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import old_releases
+from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.applications.controller.migration import leftovers
 from holdfast.applications.controller.plan_service import PlanService
+from holdfast.applications.controller.report_service import ReportService
 from holdfast.applications.model.kinds import APPLICATIONS
+from holdfast.applications.model.reports import SERVICE
 from holdfast.control.informer import subscribed
+from holdfast.control.rpc.planning import PlanningService
 from holdfast.control.store import formats
 from holdfast.control.store.engine import StoreError
 from holdfast.system.process import imports
@@ -22,17 +26,25 @@ from holdfast.system.process.concurrency import wait_for_event
 if TYPE_CHECKING:
     from holdfast.applications.controller.migration.migrator import ApplicationMigrator
     from holdfast.control.cache import Cache, CacheUpdate
-    from holdfast.control.cluster.manager import ControlManager, LeaderTerm
+    from holdfast.control.cluster.manager import ControlManager, LeaderTerm, RpcGuards
 
 RETRY_FIRST_S, RETRY_MAX_S = 1.0, 300.0
 """The delays after which a namespace in which something is left is migrated again."""
 
 
 def register(manager: ControlManager) -> None:
-    """Serve plans. Migrate when format 13 begins, and whenever a namespace needs it after that."""
-    manager.hooks.services.append(lambda rpc: [PlanService(manager.cache, rpc).handler()])
+    """Serve plans and reports. Migrate when format 13 begins, and when a namespace needs it."""
+    manager.hooks.services.append(partial(_services, manager))
     manager.hooks.migrations[formats.APPLICATIONS] = partial(_migrate_all, manager)
     manager.hooks.leader_components["application-migration"] = partial(_lead, manager)
+
+
+def _services(manager: ControlManager, rpc: RpcGuards) -> list[ServiceHandler]:
+    cache = manager.cache
+    why = PlanningService(manager.planner, cache, *rpc).why
+    reports = ReportService(cache, rpc, why, manager.engine.barrier, manager.clock)
+    methods = {"Plan": PlanService(cache, rpc).handler(), "Report": reports.handler()}
+    return [ServiceHandler(SERVICE, methods)]
 
 
 async def _migrator(manager: ControlManager) -> ApplicationMigrator:

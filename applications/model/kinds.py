@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 APPLICATIONS = "applications.holdfast.dev"
 RELEASES = "applicationreleases.holdfast.dev"
+RELEASE_KIND = "ApplicationRelease"
 APPLICATION_INDEX = "application"
 """The cache's index of releases by NAMESPACE/APPLICATION."""
 
@@ -85,7 +86,7 @@ KINDS = (
     BuiltinKind(
         group="holdfast.dev",
         version="v1",
-        kind="ApplicationRelease",
+        kind=RELEASE_KIND,
         plural="applicationreleases",
         module="applications.v1.applications_pb2",
         subresources=("status",),

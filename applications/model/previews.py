@@ -15,8 +15,6 @@ from holdfast.applications.model.records import ObjectChange
 if TYPE_CHECKING:
     from holdfast.api.rpc.v1.applications_pb2 import ReleasePlanReply
 
-SERVICE = "holdfast.api.rpc.v1.Applications"
-
 
 def object_of(change: ObjectChange, service: str | None) -> PlannedObject:
     """Return the message for a change. `service` is None for an object that is not described."""

@@ -207,7 +207,7 @@ class ApplicationClient:
     ) -> ReleasePlanReply:
         """Return the plan that the leader would make of a request, or raise why it would refuse."""
         from holdfast.api.rpc.v1.applications_pb2 import ReleasePlanReply, ReleasePlanRequest
-        from holdfast.applications.model.previews import SERVICE
+        from holdfast.applications.model.reports import SERVICE
 
         values = (request.values or ApplicationValues()).SerializeToString()
         records.check_values_size(len(values))

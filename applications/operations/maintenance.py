@@ -10,11 +10,12 @@ from __future__ import annotations
 import ipaddress
 import json
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import classes
+from holdfast.api.rpc.v1.applications_pb2 import ReportedHost
 from holdfast.applications.model import names
 from holdfast.applications.model.kinds import APPLICATIONS
 from holdfast.applications.model.maintenance_marks import ALL, SERVICES, label_of, marked
@@ -29,30 +30,26 @@ ALLOWED_MAX = 50
 _IS_ON, _ALLOW = gateway.MAINTENANCE_ANNOTATION, gateway.MAINTENANCE_ALLOW_ANNOTATION
 
 
-class ServedHost(NamedTuple):
-    """A host of an application."""
-
-    host: str
-    service: str
-    """The service whose Ingress has it."""
-    url: str
-    is_in_maintenance: bool
-    allowed: Sequence[str]
-    """The addresses and ranges that are served in spite of the maintenance."""
-
-
-def hosts_of(ingresses: Sequence[Ingress], deployed: Sequence[DeployedService]) -> list[ServedHost]:
+def hosts_of(
+    ingresses: Sequence[Ingress], deployed: Sequence[DeployedService]
+) -> list[ReportedHost]:
     """Return the hosts of an application. One with several Ingresses may appear in both states."""
     from holdfast.api.features.gateway.ingress.annotations import parse_options
 
-    found: dict[tuple[str, str, bool], ServedHost] = {}
+    by_label = {names.label_value(each.name): each.name for each in deployed}
+    found: dict[tuple[str, str, bool], ReportedHost] = {}
     for ingress in sorted(ingresses, key=lambda each: each.metadata.name):
         rule, label = parse_options(ingress).rule, label_of(ingress)
-        named = (each.name for each in deployed if label == names.label_value(each.name))
-        service, is_on = next(named, label), rule.HasField("maintenance")
+        service, is_on = by_label.get(label, label), rule.HasField("maintenance")
         for host in (each.host for each in ingress.spec.rules if each.host):
             url = operations.url_of(ingress, host)
-            served = ServedHost(host, service, url, is_on, [*rule.maintenance.exempt_sources])
+            served = ReportedHost(
+                host=host,
+                service=service,
+                url=url,
+                is_in_maintenance=is_on,
+                allowed=rule.maintenance.exempt_sources,
+            )
             found.setdefault((host, service, is_on), served)
     return [*found.values()]
 
@@ -63,7 +60,7 @@ async def switch(
     *,
     is_on: bool,
     allowed: Sequence[str] = (),
-) -> list[ServedHost]:
+) -> list[ReportedHost]:
     """Begin or end the maintenance of the named services, or of all, and return their hosts.
 
     Visitors from the `allowed` addresses and ranges are served as usual.
@@ -103,11 +100,6 @@ async def switch(
                     await client.patch(classes.INGRESSES, name, namespace, "merge", body)
                 )
     return hosts_of(changed, deployed)
-
-
-async def list_hosts(application: ApplicationClient) -> list[ServedHost]:
-    """Return the hosts of an application, and whether each is in maintenance."""
-    return hosts_of(await _ingresses(application), await services.list_all(application))
 
 
 async def _ingresses(application: ApplicationClient) -> list[Ingress]:

@@ -7,7 +7,7 @@ application its Application. Every function raises ApiError.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import conditions, owners, readiness, run_states
@@ -15,15 +15,26 @@ from holdfast.applications.model import inventory, names, shared_pods
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ApplicationService
+    from holdfast.api.applications.v1.applications_pb2 import Application, ApplicationService
     from holdfast.api.core.v1.core_pb2 import Container, ContainerStatus, Pod
     from holdfast.api.messages import UnknownObject
     from holdfast.api.objects import dependencies
     from holdfast.applications.model.inventory import ApplicationObject
+    from holdfast.applications.model.layouts import ApplicationLayout
     from holdfast.applications.model.names import ObjectName
     from holdfast.applications.operations.client import ApplicationClient
 
 _NAMED_MAX = 20
+
+
+class KnownApplication(Protocol):
+    """An application as a client or a control node has found it."""
+
+    @property
+    def layout(self) -> ApplicationLayout: ...
+
+    @property
+    def stored(self) -> Application | None: ...
 
 
 class DeployedService(NamedTuple):
@@ -118,14 +129,14 @@ class DeployedService(NamedTuple):
 
 
 def services_in(
-    application: ApplicationClient, live: Mapping[ObjectName, UnknownObject]
+    application: KnownApplication, live: Mapping[ObjectName, UnknownObject]
 ) -> list[DeployedService]:
     """Return the services that some live objects run, by name."""
     described = application.stored.spec.services if application.stored else ()
     by_label = {names.label_value(each.name): each for each in described}
     found = []
     for item in (each for each in inventory.listed(live) if each.is_workload):
-        if application.is_site:
+        if application.layout.has_processes:
             process = item.template.metadata.annotations.get(names.PROCESS_ANNOTATION, item.name)
             containers = item.template.spec.containers
             main = next((each for each in containers if each.name == item.name), containers[0])
@@ -138,17 +149,18 @@ def services_in(
 
 
 def select(
-    application: ApplicationClient, deployed: Sequence[DeployedService], wanted: Sequence[str]
+    application: KnownApplication, deployed: Sequence[DeployedService], wanted: Sequence[str]
 ) -> list[DeployedService]:
     """Return the services with these names, or all if there are no names."""
+    title = application.layout.title
     if not deployed:
-        raise ApiError(Reason.NOT_FOUND, f"the {application.title} has no services: deploy it")
+        raise ApiError(Reason.NOT_FOUND, f"the {title} has no services: deploy it")
     by_name = {each.container.name: each for each in deployed}
     by_name |= {names.label_value(each.name): each for each in deployed}
     for name in wanted:
         if names.label_value(name) not in by_name:
             listed = phrases.join_first([each.name for each in deployed], _NAMED_MAX)
-            message = f'the {application.title} has no service "{name}", only {listed}'
+            message = f'the {title} has no service "{name}", only {listed}'
             raise ApiError(Reason.NOT_FOUND, message)
     chosen = {by_name[names.label_value(name)].name for name in wanted}
     return [each for each in deployed if each.name in chosen or not wanted]

@@ -13,6 +13,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 
 IPV4, IPV6 = "IPv4", "IPv6"
 FAMILIES = (IPV4, IPV6)
+ALL_ADDRESSES = "0.0.0.0"  # noqa: S104
 IpRange = IPv4Network | IPv6Network
 IPV6_DISABLED = "IPv6 is disabled on this machine"
 HOW_TO_ENABLE_IPV6 = (

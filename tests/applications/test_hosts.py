@@ -7,7 +7,8 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress.classes import INGRESS_CLASSES, INGRESSES
-from holdfast.applications.operations import maintenance, operations
+from holdfast.api.rpc.v1.applications_pb2 import REPORT_HOSTS
+from holdfast.applications.operations import maintenance, operations, status
 from tests.applications.world_client import application_of
 from tests.support.releases import Shop, services
 
@@ -22,7 +23,7 @@ async def _deployed(controller=gateway.CONTROLLER_NAME):
 
 
 async def _closed(application):
-    hosts = await maintenance.list_hosts(application)
+    hosts = (await status.report(application, REPORT_HOSTS)).hosts
     return {each.host: each.allowed for each in hosts if each.is_in_maintenance}
 
 

@@ -7,6 +7,7 @@ import pytest
 from holdfast.api.errors import ApiError
 from holdfast.api.objects import readiness
 from holdfast.api.objects.run_states import pod_state
+from holdfast.api.rpc.v1.applications_pb2 import REPORT_STATES
 from holdfast.applications.operations import lifecycle, stand_ins, status
 from holdfast.applications.operations import services as deployed
 from holdfast.applications.operations.lifecycle import LifecycleOptions
@@ -26,9 +27,8 @@ def _replicas(shop, name):
 
 
 async def _states(application):
-    pods = await deployed.list_pods(application)
-    found = await deployed.list_all(application)
-    return {each.name: status.describe(each, pods, "").state for each in found}
+    report = await status.report(application, REPORT_STATES)
+    return {each.name: each.status.state for each in report.services}
 
 
 async def test_a_stop_outlasts_a_deploy_a_rollback_and_an_undo() -> None:

@@ -6,8 +6,9 @@ import pytest
 
 from holdfast.api import selectors
 from holdfast.api.objects import application_helpers
+from holdfast.api.rpc.v1.applications_pb2 import REPORT_PODS
 from holdfast.applications.commands.app.containers import execute
-from holdfast.applications.operations import services as deployed
+from holdfast.applications.operations import status
 from holdfast.applications.operations.logs import LogSelection
 from tests.applications.world_client import application_of
 from tests.support.releases import Shop, services
@@ -38,17 +39,15 @@ async def test_a_message_names_the_volumes_of_a_service() -> None:
 async def test_logs_are_selected_and_attributed_by_service() -> None:
     shop = await _shop()
     application = await application_of(shop)
-    found = await deployed.list_all(application)
-    selection = LogSelection(
-        application, found, deployed.select(application, found, ["db", "guest"])
-    )
+    report = await status.report(application, REPORT_PODS)
+    selection = LogSelection(application, report, ["db", "guest"])
     selector = selectors.parse_labels(selection.request().label_selector)
     selected = [pod for pod in shop.pods() if selector.matches(pod.metadata.labels)]
     assert sorted(pod.metadata.name.partition("-")[0] for pod in selected) == ["db", "worker"]
     assert selection.service_of("db-5d4f8-x7k2p", "compose-volumes") == "db"
     assert selection.service_of("worker-5d4f8-x7k2p", "guest") == "guest"
     assert selection.service_of("worker-5d4f8-x7k2p", "worker") is None
-    assert LogSelection(application, found, None).service_of("old-5d4f8-x7k2p", "old") == "old"
+    assert LogSelection(application, report, None).service_of("old-5d4f8-x7k2p", "old") == "old"
 
 
 @pytest.mark.parametrize(

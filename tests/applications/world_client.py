@@ -2,26 +2,50 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from types import SimpleNamespace
 from typing import Any
 
 from holdfast.api import codec, kinds, selectors
 from holdfast.api.errors import ApiError, not_found
+from holdfast.api.identity import Identity
 from holdfast.api.patches.merge import merge_patch
 from holdfast.api.rpc.v1.cluster_pb2 import ClusterStatusReply
+from holdfast.applications.controller.report_service import ReportService
 from holdfast.applications.operations import client
+from holdfast.control.cluster.manager import RpcGuards
+from holdfast.control.planning.planner import Planner
 from holdfast.control.registry.intents import Intent, IntentVerb
+from holdfast.control.rpc.planning import PlanningService
+from holdfast.control.scheduler.placement import PlacementView
 from holdfast.control.store import formats
+from holdfast.control.verbs.flowcontrol.controller import FlowController
+from holdfast.control.verbs.verbs import RequireLeader, always_leader
+from tests.support.plans import dependencies
 from tests.support.releases import NAME, Shop
 from tests.support.world import ADMIN, World
+
+
+def report_service(world: World, require: RequireLeader = always_leader) -> ReportService:
+    """Return the service of a control node whose cache is that of a world."""
+    planner = Planner(world.cache, dependencies(world))
+    planner.lead(PlacementView().table)
+    guards = RpcGuards(None, require, FlowController())
+    why = PlanningService(planner, world.cache, *guards).why
+    return ReportService(world.cache, guards, why, lambda: asyncio.sleep(0), lambda: world.now)
 
 
 class WorldClient:
     """It has no watches, so an operation must not wait. The controllers run only when settled."""
 
-    def __init__(self, world: World) -> None:
-        self._world = world
+    def __init__(self, world: World, caller: Identity = ADMIN) -> None:
+        """`caller` is who asks for reports."""
+        self._world, self._caller = world, caller
+
+    async def unary(self, path: str, request: Any, _read: Any, **_options: Any) -> Any:
+        assert path.endswith("Applications/Report")
+        return await report_service(self._world).report(request, self._caller)
 
     async def list(
         self, resource: str, namespace: str = "", *, labels: str = "", **_options: Any
@@ -62,7 +86,7 @@ class WorldClient:
         await self._world.delete(resource, name, **options)
 
 
-async def application_of(shop: Shop) -> client.ApplicationClient:
+async def application_of(shop: Shop, caller: Identity = ADMIN) -> client.ApplicationClient:
     """Return the client of a shop, as a command would find it."""
-    connection: Any = WorldClient(shop.world)
+    connection: Any = WorldClient(shop.world, caller)
     return await client.find(connection, "default", NAME)

@@ -104,16 +104,16 @@ async def find_readable(client: Client) -> list[ApplicationClient]:
 
 
 async def _summarize(application: ApplicationClient) -> _Summary:
-    from holdfast.applications.operations import operations
+    from holdfast.api.rpc.v1.applications_pb2 import REPORT_HOSTS, REPORT_RELEASES
+    from holdfast.applications.operations import status
 
-    found = await application.objects(("Deployment", "Ingress"))
-    deployments = [message for (kind, _), message in found.items() if kind == "Deployment"]
-    history = await application.history() if application.stored else []
+    report = await status.report(application, REPORT_HOSTS, REPORT_RELEASES)
+    newest = report.newest_release.status
     return _Summary(
         application,
-        ready=sum(each.status.readyReplicas for each in deployments),
-        replicas=sum(each.spec.replicas for each in deployments),
-        release=history[-1].status.number if history else None,
-        phase=history[-1].status.phase if history else None,
-        hosts=[*operations.hosts_in(found)],
+        ready=sum(each.ready_replicas for each in report.workloads),
+        replicas=sum(each.replicas for each in report.workloads),
+        release=newest.number or None,
+        phase=newest.phase if newest.number else None,
+        hosts=[*dict.fromkeys(host for each in report.ingresses for host in each.hosts)],
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -19,7 +20,7 @@ import click
 
 from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.commands.projects import completers
-from holdfast.applications.operations.logs import LogSelection, one_off_purpose
+from holdfast.applications.operations.logs import LogSelection
 from holdfast.cli.output import reports
 from holdfast.cli.waits import parse_duration
 from holdfast.system.text import escapes
@@ -198,21 +199,24 @@ async def command(
 
     That includes pods that were replaced, release commands, scheduled tasks and `app run`.
     """
-    from holdfast.applications.operations import services
+    from holdfast.api.rpc.v1.applications_pb2 import REPORT_PODS
+    from holdfast.applications.operations import status
     from holdfast.cli.features.log_search import search
 
     if ignore_case and not grep:
         raise click.UsageError("--ignore-case needs --grep")
-    options, deployed = LogFlags(**given), await services.list_all(application)
-    chosen = services.select(application, deployed, wanted) if wanted else None
-    selection = LogSelection(application, deployed, chosen)
+    # Reading logs needs no permission to list pods.
+    report = await status.report(application, REPORT_PODS, services=wanted, omit_forbidden=True)
+    chosen = {each.name for each in report.services if each.is_chosen} if wanted else None
+    options, selection = LogFlags(**given), LogSelection(application, report, chosen)
     request = options.request(selection)
     request.pattern, request.ignore_case = grep, ignore_case
     if options.tail_lines is not None:
         request.tail_lines = options.tail_lines
     elif sys.stdout.isatty() and not (options.tail or options.since or grep):
         request.tail_lines = TERMINAL_TAIL
-    printer, is_empty = LogPrinter(selection, options, _title_of, len(".release")), True
+    title_of = functools.partial(_title_of, selection)
+    printer, is_empty = LogPrinter(selection, options, title_of, len(".release")), True
     async with contextlib.aclosing(search.batches(application.client, request)) as batches:
         async for batch in batches:
             is_empty = not await printer.print(batch.lines) and is_empty
@@ -220,6 +224,6 @@ async def command(
         click.echo("No matching lines found.", err=True)
 
 
-def _title_of(service: str, pod: str) -> str:
+def _title_of(selection: LogSelection, service: str, pod: str) -> str:
     """Return a title such as "web.x7k2p", which ends as the pod's name does, or "web.release"."""
-    return f"{service}.{one_off_purpose(pod) or pod[-5:]}"
+    return f"{service}.{selection.purpose_of(pod) or pod[-5:]}"

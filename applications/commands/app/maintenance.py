@@ -15,8 +15,8 @@ from holdfast.applications.operations import maintenance
 from holdfast.system.text import escapes
 
 if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.applications_pb2 import ReportedHost
     from holdfast.applications.operations.client import ApplicationClient
-    from holdfast.applications.operations.maintenance import ServedHost
 
 
 @click.group("maintenance")
@@ -59,7 +59,7 @@ async def end(application: ApplicationClient, wanted: Sequence[str]) -> None:
         click.echo(f"{describe(host)} is out of maintenance")
 
 
-def describe(host: ServedHost) -> str:
+def describe(host: ReportedHost) -> str:
     """Return the URL of a host, and its maintenance if it has one."""
     visitors = effect(Maintenance(exempt_sources=host.allowed))
     state = f" is in maintenance: {visitors}" if host.is_in_maintenance else ""

@@ -9,23 +9,28 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.kinds import cells
+from holdfast.api.rpc.v1 import applications_pb2 as wire
+from holdfast.api.values import quantity
 from holdfast.api.values.names import HUB, STORED_IMAGES
 from holdfast.applications.commands.app import maintenance, releases
 from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.commands.projects import completers
 from holdfast.applications.model import records
-from holdfast.applications.operations import operations
+from holdfast.applications.operations import operations, status
 from holdfast.cli.output import reports
 from holdfast.system.text import escapes
 from holdfast.system.text.phrases import size_text
 
 if TYPE_CHECKING:
-    from holdfast.applications.operations.client import ApplicationClient
-    from holdfast.applications.operations.status import (
+    from holdfast.api.rpc.v1.applications_pb2 import (
         ApplicationReport,
-        ServiceReport,
-        VolumeReport,
+        ReportedService,
+        ReportedVolume,
     )
+    from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage
+    from holdfast.applications.operations.client import ApplicationClient
+
+_PARTS = wire.REPORT_STATES, wire.REPORT_HOSTS, wire.REPORT_VOLUMES, wire.REPORT_RELEASES
 
 
 @click.command("status")
@@ -34,23 +39,23 @@ if TYPE_CHECKING:
 @with_application
 async def command(application: ApplicationClient, wanted: Sequence[str], *, as_json: bool) -> None:
     """Show what runs, what is wrong, and how full each volume is."""
-    from holdfast.applications.operations import status
-
-    report, now = await status.report(application, wanted), time.time()
+    report = await status.report(application, *_PARTS, services=wanted)
+    usages, now = await status.measure(application, report.volumes), time.time()
+    services = [each for each in report.services if each.is_chosen]
     if as_json:
-        reports.print_json(_to_json(application, report))
+        reports.print_json(_to_json(application, report, services, usages))
         return
     for line in _heading(application, report, now):
         click.echo(escapes.printable(line))
-    if report.services:
+    if services:
         click.echo()
         header = ["SERVICE", "STATE", "READY", "RESTARTS", "UPTIME", "IMAGE"]
-        reports.print_table(header, [_service_row(each, now) for each in report.services])
+        reports.print_table(header, [_service_row(each, now) for each in services])
     if report.volumes:
         click.echo()
         header = ["VOLUME", "USED", "FREE", "FULL", "SERVICES"]
-        reports.print_table(header, [*map(_volume_row, report.volumes)])
-    if notes := [*_notes(application, report)]:
+        reports.print_table(header, [*map(_volume_row, report.volumes, usages)])
+    if notes := [*_notes(application, report, services, usages)]:
         click.echo("\n".join(("", *map(escapes.printable, notes))))
 
 
@@ -58,20 +63,22 @@ def _heading(
     application: ApplicationClient, report: ApplicationReport, now: float
 ) -> Iterator[str]:
     yield f"{application.title} in namespace {application.namespace}"
-    if (release := report.release) is not None:
+    if report.HasField("release"):
+        release = report.release
         age, author = cells.age(operations.time_of(release), now), operations.author_of(release)
         subject = f"release {release.status.number} ({release.status.phase})"
         yield f"{subject}, {age} ago by {author}: {release.spec.message or release.spec.summary}"
     yield from dict.fromkeys(map(maintenance.describe, report.hosts))
 
 
-def _service_row(service: ServiceReport, now: float) -> list[str]:
+def _service_row(service: ReportedService, now: float) -> list[str]:
+    state = service.status
     return [
         service.name,
-        service.state,
-        "-" if service.replicas is None else f"{service.ready}/{service.replicas}",
-        str(service.restarts),
-        cells.duration(now - service.started_at) if service.started_at else "-",
+        state.state,
+        f"{state.ready}/{state.replicas}" if state.HasField("replicas") else "-",
+        str(state.restarts),
+        cells.duration(now - state.started_at) if state.started_at else "-",
         _short_image(service.image),
     ]
 
@@ -85,8 +92,8 @@ def _short_image(image: str) -> str:
     return name if ":" in name.rpartition("/")[2] or not digest else f"{name}@{digest[:19]}"
 
 
-def _volume_row(volume: VolumeReport) -> list[str]:
-    usage, percent = volume.usage, volume.percent_full
+def _volume_row(volume: ReportedVolume, usage: ClaimUsage) -> list[str]:
+    percent = status.percent_full(usage)
     limit = "the disk" if usage.shares_disk else size_text(usage.capacity_bytes)
     return [
         volume.name,
@@ -97,20 +104,34 @@ def _volume_row(volume: VolumeReport) -> list[str]:
     ]
 
 
-def _notes(application: ApplicationClient, report: ApplicationReport) -> Iterator[str]:
-    if not report.services:
+def _notes(
+    application: ApplicationClient,
+    report: ApplicationReport,
+    services: Sequence[ReportedService],
+    usages: Sequence[ClaimUsage],
+) -> Iterator[str]:
+    if not services:
         yield "It has no services. The next deploy starts them."
-    if (newest := report.newest) is not None and newest.status.phase in records.FAILING:
-        yield records.describe_failure(newest)
-    for service in (each for each in report.services if each.problem):
-        yield f"{service.name}: {service.problem}"
-        yield f"  More: holdfast why {service.workload} {application.namespace_flags}"
-    for volume in (each for each in report.volumes if each.usage.unknown):
-        yield f"The usage of {volume.name} is unknown: {volume.usage.unknown}"
+    if report.newest_release.status.phase in records.FAILING:
+        yield records.describe_failure(report.newest_release)
+    for service in (each for each in services if each.status.problem):
+        workload = f"{service.workload_kind.lower()}/{service.workload_name}"
+        yield f"{service.name}: {service.status.problem}"
+        yield f"  More: holdfast why {workload} {application.namespace_flags}"
+    for usage in (each for each in usages if each.unknown):
+        yield f"The usage of {usage.claim} is unknown: {usage.unknown}"
 
 
-def _to_json(application: ApplicationClient, report: ApplicationReport) -> dict[str, object]:
-    release, newest = (each and releases.to_json(each) for each in (report.release, report.newest))
+def _to_json(
+    application: ApplicationClient,
+    report: ApplicationReport,
+    services: Sequence[ReportedService],
+    usages: Sequence[ClaimUsage],
+) -> dict[str, object]:
+    release, newest = (
+        releases.to_json(each) if each.status.number else None
+        for each in (report.release, report.newest_release)
+    )
     return {
         "application": application.name,
         "namespace": application.namespace,
@@ -129,31 +150,32 @@ def _to_json(application: ApplicationClient, report: ApplicationReport) -> dict[
         "services": [
             {
                 "name": each.name,
-                "state": each.state,
-                "ready": each.ready,
-                "replicas": each.replicas,
-                "restarts": each.restarts,
-                "startedAt": reports.time_of(each.started_at),
+                "state": each.status.state,
+                "ready": each.status.ready,
+                "replicas": each.status.replicas if each.status.HasField("replicas") else None,
+                "restarts": each.status.restarts,
+                "startedAt": reports.time_of(each.status.started_at),
                 "image": each.image,
                 "schedule": each.schedule or None,
-                "problem": each.problem or None,
+                "problem": each.status.problem or None,
             }
-            for each in report.services
+            for each in services
         ],
-        "volumes": [*map(_volume_json, report.volumes)],
+        "volumes": [*map(_volume_json, report.volumes, usages)],
     }
 
 
-def _volume_json(volume: VolumeReport) -> dict[str, object]:
-    usage, is_known = volume.usage, volume.percent_full is not None
+def _volume_json(volume: ReportedVolume, usage: ClaimUsage) -> dict[str, object]:
+    percent = status.percent_full(usage)
+    is_known = percent is not None
     return {
         "name": volume.name,
         "services": [*volume.services],
-        "sizeBytes": volume.size_bytes,
+        "sizeBytes": quantity.to_int(volume.size) if volume.size else 0,
         "usedBytes": usage.used_bytes if usage.HasField("used_bytes") else None,
         "availableBytes": usage.available_bytes if is_known else None,
         "capacityBytes": usage.capacity_bytes if is_known else None,
-        "percentFull": volume.percent_full,
+        "percentFull": percent,
         "sharesDisk": usage.shares_disk if is_known else None,
         "unknown": usage.unknown or None,
     }

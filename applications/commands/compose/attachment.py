@@ -12,6 +12,7 @@ import click
 
 from holdfast.applications.commands.compose import launch as launches
 from holdfast.applications.commands.compose import local_ports, snapshots, starts, teardown
+from holdfast.applications.commands.compose.followed_reports import FollowedReport
 from holdfast.applications.commands.compose.logs import LogScope, ProjectLogs
 from holdfast.applications.model import names
 from holdfast.applications.operations import removal
@@ -72,8 +73,10 @@ class _Attachment:
         self._launch, self._watch, self._options = launch, watch, options
         self._shown = [each for each in watch.snapshot.services if each.name in options.shown]
         earlier = {pod.metadata.name for pod in launch.before.pods}
-        scope = LogScope(self._shown, earlier_pods=earlier, start_ns=start_ns, splits_streams=True)
-        self._logs = ProjectLogs(launch.application, lambda: watch.snapshot, options.logs, scope)
+        chosen = {each.name for each in self._shown}
+        scope = LogScope(chosen, earlier_pods=earlier, start_ns=start_ns, splits_streams=True)
+        current = FollowedReport(watch).current
+        self._logs = ProjectLogs(launch.application, current, options.logs, scope)
         self._tracker = starts.ExitTracker(launch.before, options.awaited)
         self._cause: ServiceExit | None = None  # the exit that aborts
         self._aborted_at = 0.0

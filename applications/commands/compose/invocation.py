@@ -8,7 +8,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
@@ -23,10 +23,12 @@ from holdfast.cli.session import ClusterTarget, WarningPrinter
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
+    from holdfast.api.rpc.v1.applications_pb2 import ReportedService
     from holdfast.applications.compose.projects import ComposeProject
     from holdfast.applications.operations.client import ApplicationClient
     from holdfast.applications.operations.services import DeployedService
 
+_Service = TypeVar("_Service", "DeployedService", "ReportedService")
 
 services_argument = click.argument(
     "services", metavar="[SERVICE...]", nargs=-1, shell_complete=completers.service_names
@@ -90,8 +92,8 @@ async def load_deployed(cluster: ApplicationClient) -> ComposeProject | None:
 
 
 async def select(
-    cluster: ApplicationClient, deployed: Sequence[DeployedService], wanted: Sequence[str]
-) -> list[DeployedService]:
+    cluster: ApplicationClient, deployed: Sequence[_Service], wanted: Sequence[str]
+) -> list[_Service]:
     """Return those of the named services that are deployed. The files must have the others."""
     labels = set(map(names.label_value, wanted))
     found = [each for each in deployed if names.label_value(each.name) in labels]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Collection, Container, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import Reason, tolerating
@@ -16,15 +16,13 @@ from holdfast.api.messages import copy_of
 from holdfast.applications.commands.app.logs import LogFlags, LogPrinter
 from holdfast.applications.model import names
 from holdfast.applications.model.reports import DockerState
-from holdfast.applications.operations.logs import LogSelection, one_off_purpose
+from holdfast.applications.operations.logs import LogSelection
 from holdfast.cli.features.log_search import cursor, search
 
 if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.applications_pb2 import ApplicationReport, ReportedContainer
     from holdfast.api.rpc.v1.log_search_pb2 import LogLine, LogSearchRequest
-    from holdfast.applications.commands.compose.snapshots import ProjectSnapshot
     from holdfast.applications.operations.client import ApplicationClient
-    from holdfast.applications.operations.containers import ProjectContainer
-    from holdfast.applications.operations.services import DeployedService
 
 _OVERLAP_S = cursor.OVERLAP_NS / 1e9
 """How far a search that continues another one goes back, because clocks differ."""
@@ -38,8 +36,8 @@ _Positions = dict[tuple[str, str, bool], tuple[int, int]]
 class LogScope(NamedTuple):
     """Which lines to print, besides what `LogFlags` says."""
 
-    chosen: Sequence[DeployedService] | None = None
-    """None stands for all services, including those that are added later."""
+    chosen: Collection[str] | None = None
+    """The names of services. None stands for all, including those that are added later."""
     number: int = 0
     """The only replica, or 0 for all."""
     until_time: float = 0
@@ -51,21 +49,21 @@ class LogScope(NamedTuple):
 
 
 class ProjectLogs:
-    """The logs of a project, whose present state `current` returns."""
+    """The logs of a project, whose containers and pods `current` reports."""
 
     def __init__(
         self,
         project: ApplicationClient,
-        current: Callable[[], ProjectSnapshot],
+        current: Callable[[], ApplicationReport],
         options: LogFlags,
         scope: LogScope,
     ) -> None:
         self._project, self._current, self._options, self._scope = project, current, options, scope
-        self._selection = LogSelection(project, current().services, scope.chosen)
+        self._selection = LogSelection(project, current(), scope.chosen)
         self._printer = LogPrinter(self._selection, options, self._title_of, len("-1 "))
         self._printed: _Positions = {}
-        self._indexed: ProjectSnapshot | None = None
-        self._shown: list[ProjectContainer] = []
+        self._indexed: ApplicationReport | None = None
+        self._shown: list[ReportedContainer] = []
         self._titles: dict[tuple[str, str], str] = {}  # by service and pod, such as "web-1"
         self._unwanted: set[tuple[str, str]] = set()
 
@@ -76,7 +74,7 @@ class ProjectLogs:
         request.follow &= not 0 < request.until_time <= time.time()
         self._index()
         if self._shown:  # The nodes need not read the logs of the pods before them.
-            oldest_s = min(map(self._created_s, self._shown))
+            oldest_s = min(each.created_at for each in self._shown)
             request.since_time = max(request.since_time, oldest_s - _OVERLAP_S)
         if tail:
             started_at = time.time()
@@ -101,56 +99,41 @@ class ProjectLogs:
 
     def _index(self) -> None:
         """Bring the titles up to date. A pod that is gone keeps its last one."""
-        from holdfast.applications.commands.compose import starts
-
-        if (snapshot := self._current()) is self._indexed:
+        if (report := self._current()) is self._indexed:
             return
-        self._indexed, self._shown, chosen = snapshot, [], self._scope.chosen
-        wanted = {each.name for each in (snapshot.services if chosen is None else chosen)}
-        coming = {  # A pod has the name of the one that it replaces, even while both run.
-            (each.service, each.pod.metadata.name): each.name
-            for service in snapshot.services
-            if snapshot.replica_sets
-            for each in starts.current_containers(snapshot, service)
-            if each.pod is not None
-        }
-        for each in snapshot.containers:
-            key = each.service, each.pod.metadata.name if each.pod else ""
+        self._indexed, self._shown, chosen = report, [], self._scope.chosen
+        self._selection.learn(report.pods)
+        wanted = {each.name for each in report.services} if chosen is None else chosen
+        for each in report.containers:
+            key = each.service, each.pod
             is_wanted = each.number and self._scope.number in (0, each.number)
             if not (is_wanted and each.service in wanted):
                 self._unwanted.add(key)
-            elif each.pod is not None or each.state is DockerState.EXITED:
+            elif each.pod or each.state == DockerState.EXITED:
                 self._unwanted.discard(key)
                 self._shown.append(each)
-                if not (each.pod and each.pod.metadata.HasField("deletionTimestamp")):
+                if not each.is_deleting:
                     self._titles.pop(key, None)
-                name = coming.get(key, each.name)
-                self._titles.setdefault(key, name.removeprefix(f"{snapshot.name}-"))
-
-    def _created_s(self, container: ProjectContainer) -> int:
-        owner = next(each for each in self._current().services if each.name == container.service)
-        return (container.pod or owner.workload.message).metadata.creationTimestamp.seconds
+                self._titles.setdefault(key, each.name.removeprefix(f"{self._project.name}-"))
 
     async def _print_tails(self, request: LogSearchRequest, tail: int) -> None:
         from holdfast.cli import streams
 
         seats = asyncio.Semaphore(_TAILS_MAX)
 
-        async def read(container: ProjectContainer) -> Sequence[LogLine]:
+        async def read(container: ReportedContainer) -> Sequence[LogLine]:
             own = copy_of(request)
-            own.container, own.tail_lines, own.follow = container.spec.name, tail, False
-            if container.pod is not None:
-                own.resource, own.name = "pods", container.pod.metadata.name
+            own.container, own.tail_lines, own.follow = container.container, tail, False
+            if container.pod:
+                own.resource, own.name = "pods", container.pod
             else:
-                own.label_selector += f",{names.SERVICE_LABEL}!={container.spec.name}-run"
+                own.label_selector += f",{names.SERVICE_LABEL}!={container.container}-run"
             with tolerating(Reason.NOT_FOUND):
                 async with seats:
                     return await streams.read_matches(self._project.client, own)
             return []
 
-        sources = {
-            (each.service, each.pod and each.pod.metadata.name): each for each in self._shown
-        }
+        sources = {(each.service, each.pod): each for each in self._shown}
         found = await asyncio.gather(*map(read, sources.values()))
         lines = sorted((line for each in found for line in each), key=lambda line: line.time_ns)
         await self._print(lines, {}, is_history=True)
@@ -184,9 +167,9 @@ class ProjectLogs:
 
     def _is_wanted(self, pod: str, container: str, *, is_history: bool) -> bool:
         service = self._selection.service_of(pod, container)
-        if service is None or one_off_purpose(pod) or (service, pod) in self._unwanted:
+        if service is None or self._selection.purpose_of(pod) or (service, pod) in self._unwanted:
             return False
-        is_stopped = any(each.service == service and each.pod is None for each in self._shown)
+        is_stopped = any(each.service == service and not each.pod for each in self._shown)
         return (service, pod) in self._titles or is_stopped or not is_history
 
     def _title_of(self, service: str, pod: str) -> str:

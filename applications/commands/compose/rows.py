@@ -1,4 +1,4 @@
-"""Describe a project's containers with the fields of `docker compose ps`.
+"""Word the rows of a project's containers as `docker compose ps` does.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -6,23 +6,14 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple, TypedDict
 
-from holdfast.applications.compose.short_forms import ALL_ADDRESSES
-from holdfast.applications.model import names
 from holdfast.applications.model.reports import DockerState
-from holdfast.applications.operations import pod_states
-from holdfast.applications.operations.containers import ProjectContainer
-from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
-    from holdfast.api.core.v1.core_pb2 import Service, ServicePort
-    from holdfast.applications.operations.services import DeployedService
-
-    NodePorts = Mapping[str, Sequence[ServicePort]]
-    """The ports that have a node port, by the label value of their Compose service."""
+    from holdfast.api.rpc.v1.applications_pb2 import ReportedContainer, ReportedPort
 
 COLUMNS = ("Name", "Image", "Command", "Service", "RunningFor", "Status", "Ports")
 _COMMAND_SHOWN_MAX = 20
@@ -61,46 +52,25 @@ class ContainerRow(NamedTuple):
     Node: str
 
 
-def node_ports(objects: Iterable[Service]) -> NodePorts:
-    """Return the ports with a node port among a project's Services."""
-    return {
-        label: [port for each in own for port in each.spec.ports if port.nodePort]
-        for label, own in multimaps.grouped(objects, pod_states.service_of).items()
-    }
-
-
-def row_of(
-    project: str,
-    container: ProjectContainer,
-    service: DeployedService | None,
-    published: NodePorts,
-    now: float,
-) -> ContainerRow:
+def row_of(project: str, container: ReportedContainer, now: float) -> ContainerRow:
     """Return a container's entry."""
-    pod, spec = container.pod, container.spec
-    holder = pod or (service.workload.message if service else None)
-    created_s = holder.metadata.creationTimestamp.seconds if holder else 0
-    up_s = now - container.status.state.running.startedAt.seconds if container.status else 0
-    health = pod_states.health_of(container, service, up_s)
-    ports = [*publishers(container, service, published)]
-    is_stopped = pod is None and container.state is DockerState.EXITED
     return ContainerRow(
-        ID=pod.metadata.name if pod else "",
+        ID=container.pod,
         Name=container.name,
         Names=container.name,
         Project=project,
         Service=container.service,
-        Image=_image_name(container, service),
-        Command=shlex.join([*spec.command, *spec.args]),
-        CreatedAt=f"{datetime.fromtimestamp(created_s, UTC):%Y-%m-%d %H:%M:%S %z %Z}",
-        RunningFor=f"{_age(now - created_s)} ago",
+        Image=container.image,
+        Command=shlex.join(container.command),
+        CreatedAt=f"{datetime.fromtimestamp(container.created_at, UTC):%Y-%m-%d %H:%M:%S %z %Z}",
+        RunningFor=f"{_age(now - container.created_at)} ago",
         State=container.state,
-        Status=_status(container, health, now),
-        Health=health,
-        ExitCode=None if is_stopped else container.exit_code or 0,
-        Ports=", ".join(map(_port_text, ports)),
-        Publishers=ports,
-        Node=pod.spec.nodeName if pod else "",
+        Status=_status(container, now),
+        Health=container.health,
+        ExitCode=container.exit_code if container.HasField("exit_code") else None,
+        Ports=", ".join(map(_port_text, container.ports)),
+        Publishers=[*map(_publisher, container.ports)],
+        Node=container.node,
     )
 
 
@@ -112,59 +82,28 @@ def for_table(row: ContainerRow, *, truncates: bool) -> ContainerRow:
     return row._replace(Command=f'"{command}"')
 
 
-def _image_name(container: ProjectContainer, service: DeployedService | None) -> str:
-    """Return the file's name for the image, unless the container has another by now."""
-    image = container.spec.image
-    if service is None or service.described is None or image != service.container.image:
-        return image
-    described = service.described
-    is_described = image == described.image or image.endswith(f"@{described.resolvedImage.digest}")
-    return (described.build.name or described.image) if is_described else image
-
-
-def _status(container: ProjectContainer, health: str, now: float) -> str:
-    reported = container.status
-    if container.state is DockerState.CREATED:
-        reason = pod_states.waiting_reason(container.pod) if container.pod else ""
-        return f"Created ({reason})" if reason else "Created"
-    if reported is None:
-        return container.state.title()
-    if container.state is DockerState.RUNNING:
+def _status(container: ReportedContainer, now: float) -> str:
+    state, health, reason = container.state, container.health, container.waiting_reason
+    if state == DockerState.RUNNING:
         note = {"": "", "starting": " (health: starting)"}.get(health, f" ({health})")
-        return f"Up {_age(now - reported.state.running.startedAt.seconds)}{note}"
-    ended = reported.state if reported.state.HasField("terminated") else reported.lastState
-    age = _age(now - ended.terminated.finishedAt.seconds)
-    return f"{container.state.title()} ({ended.terminated.exitCode}) {age} ago"
+        return f"Up {_age(now - container.started_at)}{note}"
+    if container.HasField("finished_at"):
+        return f"{state.title()} ({container.exit_code}) {_age(now - container.finished_at)} ago"
+    return f"{state.title()} ({reason})" if reason else state.title()
 
 
-def publishers(
-    container: ProjectContainer, service: DeployedService | None, published: NodePorts
-) -> Iterator[PortPublisher]:
-    """Yield the ports of a running container."""
-    if container.state is not DockerState.RUNNING:
-        return
-    ports = [
-        (port.containerPort, port.protocol, port.hostIP or ALL_ADDRESSES, port.hostPort)
-        for port in container.spec.ports
-        if port.hostPort
-    ]
-    if service is not None and container.number:
-        ports += [
-            (port.port, port.protocol, ALL_ADDRESSES, port.nodePort)
-            for port in published.get(names.label_value(service.name), ())
-        ]
-        exposed = service.workload.message.metadata.annotations.get(names.PORTS_ANNOTATION, "")
-        numbers = {int(text) for text in exposed.split(",") if text.isdecimal()}
-        ports += [(number, "TCP", "", 0) for number in numbers - {port[0] for port in ports}]
-    for target, protocol, address, number in sorted(ports):
-        yield PortPublisher(
-            URL=address, TargetPort=target, PublishedPort=number, Protocol=protocol.lower()
-        )
+def _publisher(port: ReportedPort) -> PortPublisher:
+    return PortPublisher(
+        URL=port.address,
+        TargetPort=port.target,
+        PublishedPort=port.published,
+        Protocol=port.protocol,
+    )
 
 
-def _port_text(port: PortPublisher) -> str:
-    outside = f"{port['URL']}:{port['PublishedPort']}->" if port["PublishedPort"] else ""
-    return f"{outside}{port['TargetPort']}/{port['Protocol']}"
+def _port_text(port: ReportedPort) -> str:
+    outside = f"{port.address}:{port.published}->" if port.published else ""
+    return f"{outside}{port.target}/{port.protocol}"
 
 
 def _age(seconds: float) -> str:

@@ -19,6 +19,7 @@ from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
+    from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.applications.operations.client import ApplicationClient
     from holdfast.applications.operations.containers import ProjectContainer
@@ -42,6 +43,8 @@ class ProjectSnapshot:
     pods: Sequence[Pod]
     replica_sets: Sequence[ReplicaSet] = ()
     """Only a `ProjectWatch` has them."""
+    jobs: Sequence[Job] = ()
+    """All with its labels, including those of one-off commands. Only a `ProjectWatch` has them."""
 
     @cached_property
     def containers(self) -> list[ProjectContainer]:
@@ -104,7 +107,9 @@ class ProjectWatch:
             }
             deployed = services.services_in(application, live)
             pods, replica_sets = listings["Pod"], listings["ReplicaSet"]
-            self._snapshot = ProjectSnapshot(application.name, deployed, pods, replica_sets)
+            self._snapshot = ProjectSnapshot(
+                application.name, deployed, pods, replica_sets, listings["Job"]
+            )
         return self._snapshot
 
     async def next(self, seen: ProjectSnapshot, timeout_s: float | None = None) -> ProjectSnapshot:

@@ -16,7 +16,6 @@ import click
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.objects import run_states
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 from holdfast.applications.commands.releases import release_display, release_text
 from holdfast.applications.commands.releases.release_display import (
@@ -31,6 +30,7 @@ from holdfast.applications.model.descriptions import ServiceMode
 from holdfast.applications.model.records import FAILING, ReleasePhase, ServiceAction, StepPurpose
 from holdfast.applications.operations import operations
 from holdfast.applications.operations.client import TRANSIENT
+from holdfast.applications.operations.status import report as report_on
 from holdfast.cli.apply import waiting
 from holdfast.cli.apply.waiting import AwaitedObject
 from holdfast.cli.failures import print_error
@@ -313,13 +313,11 @@ class ReleaseFollower:
         """Note the Deployments whose wait ends at once, only because they have no pods."""
         if not _awaited_in(step):
             return
-        with tolerating(*TRANSIENT):
-            found = await self._application.objects(("Deployment",))
-            self._stopped = {
-                key
-                for key, each in found.items()
-                if not (each.spec.replicas or run_states.has_completed(each))
-            }
+        # During an upgrade, the next control node may have no reports. The release goes on.
+        with tolerating(*TRANSIENT, Reason.METHOD_NOT_ALLOWED):
+            report = await report_on(self._application, omit_forbidden=True)
+            deployments = (each for each in report.workloads if each.kind == "Deployment")
+            self._stopped = {(each.kind, each.name) for each in deployments if each.is_stopped}
 
     async def _end(self, step: ReleaseStep) -> None:
         if step.purpose == StepPurpose.COMMAND and self._log is not None:

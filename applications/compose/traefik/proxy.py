@@ -10,10 +10,11 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.applications.compose import mounts, short_forms
+from holdfast.applications.compose import mounts
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.compose.reading import ProjectReading, Tree
 from holdfast.applications.compose.traefik import files
+from holdfast.system.network.ip_families import ALL_ADDRESSES
 
 Settings = Mapping[str, str]
 """Traefik's options by their dotted names, in lower case."""
@@ -108,7 +109,7 @@ def _read(reading: ProjectReading, service: Tree) -> TraefikProxy:
     ports = frozenset(
         port["target"]
         for port in service.get("ports", ())
-        if port.get("host_ip", "::") in ("::", short_forms.ALL_ADDRESSES)
+        if port.get("host_ip", "::") in ("::", ALL_ADDRESSES)
     )
     is_open = service.get("network_mode") == "host" or not (settings or "ports" in service)
     return TraefikProxy(settings, None if is_open else ports, dynamic)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import ApiError, Reason
@@ -57,12 +57,12 @@ async def application_in(viewer: DashboardViewer, fields: JsonFields) -> Applica
     return await locate_for(viewer, namespace, name, is_site=resource == SITES)
 
 
-def check_size(application: ApplicationClient, found: Collection[UnknownObject]) -> None:
-    """Raise ApiError if an application does not exist, or is too large for the dashboard."""
-    if not found and application.stored is None:
+def check_size(application: ApplicationClient, count: int, size_bytes: int) -> None:
+    """Raise ApiError if an application with `count` objects is absent, or too large for a page."""
+    if not count and application.stored is None:
         message = f'the namespace "{application.namespace}" has no application "{application.name}"'
         raise ApiError(Reason.NOT_FOUND, message)
-    if len(found) > OBJECTS_MAX or sum(each.ByteSize() for each in found) > OBJECTS_BYTES_MAX:
+    if count > OBJECTS_MAX or size_bytes > OBJECTS_BYTES_MAX:
         raise ApiError(
             Reason.TOO_LARGE,
             f"the application has more than {OBJECTS_MAX} objects or {OBJECTS_BYTES_MAX >> 20} MiB:"
@@ -76,7 +76,7 @@ async def load(
     """Return the application that a request names, and its live objects. Raises ApiError."""
     application = await application_in(viewer, fields)
     found = await application.objects()
-    check_size(application, found.values())
+    check_size(application, len(found), sum(each.ByteSize() for each in found.values()))
     return application, found
 
 

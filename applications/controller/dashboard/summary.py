@@ -5,23 +5,18 @@ It reads no Secret, so a user with the role `view` gets all of it.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.features.gateway import exposure
-from holdfast.api.objects import owners, readiness, run_states
-from holdfast.api.values import names
-from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
+from holdfast.api.rpc.v1 import applications_pb2 as wire
 from holdfast.applications.controller.dashboard import requests
-from holdfast.applications.model import descriptions, layouts, one_off, overrides, records
-from holdfast.applications.model.names import CLAIM, WORKLOADS
+from holdfast.applications.model import descriptions, layouts, records
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
-from holdfast.applications.model.service_workloads import http_port, template_of
-from holdfast.applications.operations import maintenance, operations, services
+from holdfast.applications.operations import operations
+from holdfast.applications.operations.status import report as report_on
 from holdfast.control.dashboard.fields import JsonFields
 from holdfast.control.dashboard.viewer import DashboardViewer, Send
 
@@ -31,17 +26,12 @@ if TYPE_CHECKING:
         ApplicationSpec,
         ReleaseCrash,
     )
-    from holdfast.api.batch.v1.batch_pb2 import Job
-    from holdfast.api.messages import UnknownObject
-    from holdfast.applications.model.names import ObjectName
-    from holdfast.applications.operations.client import ApplicationClient
 
 HOSTS_MAX = 100
-RUNS_MAX = 20
 RELEASES_MAX = 20
 TEXT_MAX = 700
-"""The most characters of a release's description, commit or failure, or of a command."""
-_DATABASES = re.compile("postgres|postgis|mysql|mariadb|mongo|redis|valkey|clickhouse|timescale")
+"""The most characters of a release's description, commit or failure."""
+_PARTS = wire.REPORT_ROLES, wire.REPORT_HOSTS, wire.REPORT_VOLUMES, wire.REPORT_RUNS
 _STEPS: dict[str, str] = {
     StepPurpose.PREPARE: "preparing the volumes and the services that the release command needs",
     StepPurpose.BACKUP: "backing up the namespace",
@@ -59,20 +49,10 @@ _PHASES: dict[str, str] = {
 
 async def send_summary(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     """Send the services' roles, and the hosts, volumes and one-off runs. Raises ApiError."""
-    application, client = await requests.application_in(viewer, fields), viewer.client
-    namespace, selector = application.namespace, application.selector
-    readable = [
-        kind
-        for kind in (*WORKLOADS, "Ingress", CLAIM)
-        if kind == "Deployment" or viewer.may("list", records.resource_of(kind), namespace)
-    ]
-    found = await application.objects(readable)
-    requests.check_size(application, found.values())
-    jobs: list[Job] = []
-    if "Job" in readable:
-        limit = requests.OBJECTS_MAX
-        jobs = (await client.list("jobs.batch", namespace, labels=selector, limit=limit)).objects
-    await send(await asyncio.to_thread(_summarize, application, found, jobs))
+    application = await requests.application_in(viewer, fields)
+    report = await report_on(application, *_PARTS, omit_forbidden=True)
+    requests.check_size(application, report.object_count, report.object_bytes)
+    await send(_summarize(report))
 
 
 async def follow_releases(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
@@ -83,106 +63,59 @@ async def follow_releases(viewer: DashboardViewer, fields: JsonFields, send: Sen
             await send(_describe_releases(releases))
 
 
-def _summarize(
-    application: ApplicationClient, live: Mapping[ObjectName, UnknownObject], jobs: Sequence[Job]
-) -> dict[str, Any]:
-    workloads = {key[1]: live[key] for key in sorted(live) if key[0] in WORKLOADS}
-    main: list[str] = []
-    if (stored := application.stored) is not None:
-        with tolerating(Reason.BAD_REQUEST, Reason.NOT_FOUND):
-            code = overrides.code_services(stored.spec)
-            named = {descriptions.workload_of(stored.spec, each)[1] for each in code}
-            main = sorted(named & workloads.keys())
-    runs = [job for job in jobs if _is_run(job)]
-    runs.sort(key=lambda job: -job.metadata.creationTimestamp.seconds)
-    deployed = services.services_in(application, live)
-    served = maintenance.hosts_of([live[key] for key in live if key[0] == "Ingress"], deployed)
+def _summarize(report: wire.ApplicationReport) -> dict[str, Any]:
+    hosts = (
+        {
+            "host": host,
+            "url": url.removesuffix("/"),
+            "redirect": each.redirect,
+            "ingress": each.name,
+        }
+        for each in report.ingresses
+        for host, url in zip(each.hosts, each.urls, strict=True)
+    )
     return {
         "services": [
             {
-                "name": name,
-                "names": [each.name for each in deployed if each.key[1] == name],
-                "role": _role_of(workload, live, is_main=name in main),
-                **_size_of(workload),
+                "name": each.name,
+                "names": [*each.services],
+                "role": each.role,
+                "replicas": each.replicas,
+                "isStopped": each.is_stopped,
             }
-            for name, workload in workloads.items()
+            for each in report.workloads
         ],
-        "mainServices": main,
-        "hosts": _describe_hosts(live),
+        "mainServices": sorted(each.name for each in report.workloads if each.is_main),
+        "hosts": [*islice(hosts, HOSTS_MAX)],
         "maintenance": [
-            {"host": host, "service": service, "isOn": is_on, "allowed": allowed}
-            for host, service, _, is_on, allowed in served[:HOSTS_MAX]
+            {
+                "host": each.host,
+                "service": each.service,
+                "isOn": each.is_in_maintenance,
+                "allowed": [*each.allowed],
+            }
+            for each in report.hosts[:HOSTS_MAX]
         ],
-        "directions": [
-            exposure.directions(live[key])
-            for key in sorted(live)
-            if key[0] == "Ingress" and REDIRECT_ANNOTATION not in live[key].metadata.annotations
-        ],
+        "directions": [each.directions for each in report.ingresses if each.directions],
         "volumes": [
             {
-                "name": name,
-                "size": live[kind, name].spec.resources.requests.get("storage").string,
-                "phase": live[kind, name].status.phase,
-                "services": [key for key in workloads if name in _claims_of(workloads[key])],
+                "name": each.name,
+                "size": each.size,
+                "phase": each.phase,
+                "services": [*each.workloads],
             }
-            for kind, name in sorted(live)
-            if kind == CLAIM
+            for each in report.volumes
+            if each.is_own
         ],
-        "runs": [*map(_describe_run, runs[:RUNS_MAX])],
-    }
-
-
-def _size_of(workload: UnknownObject) -> dict[str, int | bool]:
-    kind, spec = workload.DESCRIPTOR.name, workload.spec
-    if kind != "Deployment":
-        return {"replicas": 0, "isStopped": kind == "CronJob" and spec.suspend}
-    is_stopped = not (spec.replicas or run_states.has_completed(workload))
-    return {"replicas": spec.replicas, "isStopped": is_stopped}
-
-
-def _claims_of(workload: UnknownObject) -> set[str]:
-    volumes = template_of(workload).spec.volumes
-    return {volume.volumeSource.persistentVolumeClaim.claimName for volume in volumes}
-
-
-def _role_of(
-    workload: UnknownObject, live: Mapping[ObjectName, UnknownObject], *, is_main: bool
-) -> str:
-    if (kind := workload.DESCRIPTOR.name) != "Deployment":
-        return "Scheduled task" if kind == "CronJob" else "Job"
-    if http_port(workload) or ("Ingress", workload.metadata.name) in live:
-        return "Web"
-    repository = names.image_repository(one_off.main_container(workload).image)
-    if _DATABASES.match(repository.rpartition("/")[2]):
-        return "Database"
-    return "Worker" if is_main else "Service"
-
-
-def _describe_hosts(live: Mapping[ObjectName, UnknownObject]) -> list[dict[str, str]]:
-    return [
-        {
-            "host": host,
-            "url": operations.url_of(live[key], host).removesuffix("/"),
-            "redirect": redirect,
-            "ingress": key[1],
-        }
-        for key in sorted(live)
-        for host, redirect in operations.hosts_in({key: live[key]}).items()
-    ][:HOSTS_MAX]
-
-
-def _is_run(job: Job) -> bool:
-    return bool(job.metadata.ownerReferences) and owners.controller_of(job.metadata) is None
-
-
-def _describe_run(job: Job) -> dict[str, Any]:
-    container = job.spec.template.spec.containers[0]
-    ends = (end for end in ("Complete", "Failed") if readiness.is_true(job.status.conditions, end))
-    return {
-        "job": job.metadata.name,
-        "command": "" if container.tty else " ".join(container.args).replace("$$", "$")[:TEXT_MAX],
-        "status": next(ends, "Running"),
-        "created": job.metadata.creationTimestamp.seconds,
+        "runs": [
+            {
+                "job": run.job,
+                "command": run.command,
+                "status": run.status,
+                "created": run.created_at,
+            }
+            for run in report.runs
+        ],
     }
 
 

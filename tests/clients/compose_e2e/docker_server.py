@@ -32,7 +32,7 @@ from holdfast.applications.model import names
 from holdfast.applications.model.kinds import APPLICATIONS
 from holdfast.applications.model.reports import DockerState
 from holdfast.applications.operations import client as applications
-from holdfast.applications.operations import containers
+from holdfast.applications.operations import container_rows, containers
 from holdfast.applications.operations.containers import ProjectContainer
 from tests.support.cluster import HOLDFAST
 
@@ -188,11 +188,12 @@ class DockerStandIn:
             application = await applications.locate(self._client, namespace, project, is_site=False)
             snapshot = await snapshots.read(application)
             services = {each.name: each for each in snapshot.services}
-            for container in containers.without_leftovers(snapshot.services, snapshot.containers):
-                service = services.get(container.service)
+            present = containers.without_leftovers(snapshot.services, snapshot.containers)
+            reported = container_rows.container_rows(snapshot.services, present, {}, time.time())
+            for container, entry in zip(present, reported, strict=True):
                 owner = container.pod or services[container.service].workload.message
                 identity = owner.metadata.uid + ("" if container.pod else container.name)
-                row = rows.row_of(project, container, service, {}, time.time())
+                row = rows.row_of(project, entry, time.time())
                 row = row._replace(ID=hashlib.sha256(identity.encode()).hexdigest())
                 self._projects[row.ID] = project
                 found.append(ListedContainer(namespace, container, row))

@@ -17,7 +17,7 @@ from holdfast.cli.session import ClusterTarget
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from holdfast.applications.commands.compose import snapshots
+    from holdfast.api.rpc.v1.applications_pb2 import ApplicationReport
     from holdfast.applications.operations.client import ApplicationClient
 
 
@@ -49,18 +49,17 @@ def command(
     target: ClusterTarget, services: tuple[str, ...], until: float | None, number: int, **flags: Any
 ) -> None:
     """Print the logs of the project's containers, in order of time."""
-    from holdfast.applications.commands.compose import snapshots
+    from holdfast.api.rpc.v1.applications_pb2 import REPORT_CONTAINERS, REPORT_PODS
     from holdfast.applications.commands.compose.logs import LogScope, ProjectLogs
+    from holdfast.applications.operations import status
 
     if number and len(services) != 1:
         raise click.UsageError("--index requires one service to be selected")
     options, until_time = LogFlags(**flags), 0 if until is None else max(1, time.time() - until)
 
-    async def show(
-        cluster: ApplicationClient, current: Callable[[], snapshots.ProjectSnapshot]
-    ) -> None:
-        deployed = current().services
-        chosen = await invocation.select(cluster, deployed, services) if services else None
+    async def show(cluster: ApplicationClient, current: Callable[[], ApplicationReport]) -> None:
+        found = await invocation.select(cluster, current().services, services)
+        chosen = {each.name for each in found} if services else None
         replicas = {each.number for each in current().containers if each.service in services}
         if number and number not in replicas:
             raise click.ClickException(f'service "{services[0]}" has no container #{number}')
@@ -68,10 +67,12 @@ def command(
 
     async def work(cluster: ApplicationClient) -> None:
         if options.follow:
+            from holdfast.applications.commands.compose import followed_reports, snapshots
+
             async with snapshots.watching(cluster) as watch:
-                await show(cluster, lambda: watch.snapshot)
+                await show(cluster, followed_reports.FollowedReport(watch).current)
         else:
-            snapshot = await snapshots.read(cluster)
-            await show(cluster, lambda: snapshot)
+            report = await status.report(cluster, REPORT_CONTAINERS, REPORT_PODS)
+            await show(cluster, lambda: report)
 
     invocation.run(target, invocation.project_name(), work)

@@ -54,8 +54,9 @@ async def command(
     as_json: bool,
 ) -> None:
     """List the running projects of all namespaces that you may read, or of the one in -n."""
+    from holdfast.api.rpc.v1.applications_pb2 import REPORT_CONTAINERS
     from holdfast.applications.commands.app import listing
-    from holdfast.applications.commands.compose import snapshots
+    from holdfast.applications.operations import status
     from holdfast.applications.operations.client import find_all
 
     if target.namespace_flag:
@@ -68,11 +69,11 @@ async def command(
             continue
         states = Counter(
             each.state
-            for each in (await snapshots.read(project)).containers
+            for each in (await status.report(project, REPORT_CONTAINERS)).containers
             if everything or each.state in (DockerState.RUNNING, DockerState.RESTARTING)
         )
-        if status := ", ".join(f"{state}({count})" for state, count in sorted(states.items())):
-            rows.append({"Name": project.name, "Status": status, "Namespace": project.namespace})
+        if counts := ", ".join(f"{state}({count})" for state, count in sorted(states.items())):
+            rows.append({"Name": project.name, "Status": counts, "Namespace": project.namespace})
     if quiet:
         for row in rows:
             click.echo(row["Name"])

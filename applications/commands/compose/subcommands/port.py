@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from holdfast.applications.commands.compose import invocation, rows, service_selection
+from holdfast.applications.commands.compose import invocation, service_selection
 from holdfast.applications.commands.projects import completers
+from holdfast.applications.operations import container_rows
 
 if TYPE_CHECKING:
     from holdfast.applications.operations.client import ApplicationClient
@@ -30,14 +31,14 @@ async def command(
     """Print the address at which a container's port is published on its node."""
     selection = await service_selection.select(cluster, [name])
     container = selection.find_running(name, index)[0]
-    node_ports = rows.node_ports(await cluster.labelled("services"))
-    ports = rows.publishers(container, selection.chosen[0], node_ports)
-    published = [each for each in ports if each["PublishedPort"]]
+    node_ports = container_rows.node_ports(await cluster.labelled("services"))
+    ports = container_rows.ports_of(container, selection.chosen[0], node_ports)
+    published = [each for each in ports if each.published]
     for port in published:
-        if (port["TargetPort"], port["Protocol"]) == (number, protocol):
-            click.echo(f"{port['URL']}:{port['PublishedPort']}")
+        if (port.target, port.protocol) == (number, protocol):
+            click.echo(f"{port.address}:{port.published}")
             return
-    others = ", ".join(f"{each['TargetPort']}/{each['Protocol']}" for each in published)
+    others = ", ".join(f"{each.target}/{each.protocol}" for each in published)
     message = f"no port {number}/{protocol} for container {container.name}: "
     message += others or "it publishes none"
     if protocol == "tcp":

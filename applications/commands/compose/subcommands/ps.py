@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
 import os
@@ -18,12 +17,11 @@ from holdfast.applications.commands.compose.rows import ContainerRow
 from holdfast.applications.commands.projects import targets
 from holdfast.applications.model import names
 from holdfast.applications.model.reports import DockerState
-from holdfast.applications.operations import containers
-from holdfast.applications.operations.containers import ProjectContainer
 from holdfast.cli.output import reports
 from holdfast.cli.session import ClusterTarget
 
 if TYPE_CHECKING:
+    from holdfast.api.rpc.v1.applications_pb2 import ReportedContainer
     from holdfast.applications.operations.client import ApplicationClient
 
 _STATES = ("paused", "restarting", "removing", "running", "dead", "created", "exited")
@@ -117,32 +115,28 @@ def command(
     only_services: bool,
 ) -> None:
     """List the project's containers."""
-    from holdfast.applications.operations import services as deployed_services
+    from holdfast.api.rpc.v1.applications_pb2 import REPORT_CONTAINERS, REPORT_NODE_PORTS
+    from holdfast.applications.operations import status
 
     wanted_states = {*states, *filtered}
 
-    def is_shown(container: ProjectContainer) -> bool:
+    def is_shown(container: ReportedContainer) -> bool:
         if wanted_states:
             return container.state in wanted_states
-        is_active = container.pod is not None and container.state is not DockerState.EXITED
+        is_active = bool(container.pod) and container.state != DockerState.EXITED
         return everything or (is_active and container.number > 0)
 
     async def work(cluster: ApplicationClient) -> None:
-        deployed, pods, published = await asyncio.gather(
-            deployed_services.list_all(cluster),
-            deployed_services.list_pods(cluster),
-            cluster.labelled("services"),
-        )
-        await invocation.select(cluster, deployed, services)  # Rejects unknown services.
+        report = await status.report(cluster, REPORT_CONTAINERS, REPORT_NODE_PORTS)
+        await invocation.select(cluster, report.services, services)  # Rejects unknown services.
         project = None if orphans or services else await invocation.load_deployed(cluster)
         labels = set(map(names.label_value, project.select() if project else services))
-        by_name, now = {each.name: each for each in deployed}, time.time()
-        node_ports = rows.node_ports(published)
-        present = containers.containers_in(cluster.name, deployed, pods)
+        now = time.time()
         found = [
-            rows.row_of(cluster.name, each, by_name.get(each.service), node_ports, now)
-            for each in containers.without_leftovers(deployed, present)
-            if is_shown(each) and (not labels or names.label_value(each.service) in labels)
+            rows.row_of(cluster.name, each, now)
+            for each in report.containers
+            if is_shown(each) and not each.is_leftover
+            if not labels or names.label_value(each.service) in labels
         ]
         if as_json:
             reports.print_items([*map(_report_of, found)])
