@@ -13,11 +13,8 @@ from typing import Any
 
 import orjson
 
-from holdfast.api.codec.text_input import DEPTH_MAX, decode_text, parse_error
-
-JSON_MAX_BYTES = 3 << 20
-"""The size limit of a request body, as in Kubernetes. It is twice the limit of a stored object,
-because JSON is longer than protobuf and a client sends back the managedFields that it read."""
+from holdfast.api.values.text_input import DEPTH_MAX, decode_text, parse_error
+from holdfast.api.values.text_input import JSON_MAX_BYTES as JSON_MAX_BYTES
 
 
 def load_json(data: str | bytes, twice: list[str] | None = None) -> Any:

@@ -10,8 +10,8 @@ from typing import Any
 
 import yaml
 
-from holdfast.api.codec import yaml_scalars
 from holdfast.api.codec.indentation import INDENTATION_BYTES_MAX
+from holdfast.api.values import yaml_scalars
 
 _STRING_TAG = "tag:yaml.org,2002:str"
 _WIDTH = 2**31 - 1  # lines are never folded

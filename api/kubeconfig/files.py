@@ -74,17 +74,17 @@ def _check_limits(path: Path, data: bytes) -> None:
     """Reject a file whose aliases or nesting would exhaust the YAML loader.
 
     An ordinary kubeconfig has no aliases and little nesting. Such a file skips the check, so that
-    most commands need not import the codec.
+    most commands need not import PyYAML.
     """
     if (
         b"*" not in data
         and sum(map(data.count, (b"[", b"{", b"- ", b"? ", b":"))) < PLAIN_MARKS_MAX
     ):
         return
-    from holdfast.api import codec
+    from holdfast.api.values import yaml_limits
 
     try:
-        codec.check_yaml_limits(data)
+        yaml_limits.check_yaml_limits(data)
     except ApiError as error:
         raise ApiError(error.reason, f"{path}, {error.message}") from None
 

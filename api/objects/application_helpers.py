@@ -12,7 +12,6 @@ import re
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects.application_labels import is_application_pod
-from holdfast.api.objects.requests import is_sidecar
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod
@@ -55,6 +54,8 @@ def reword(pod: Pod, text: str) -> str:
 
 def _describe_volume(pod: Pod, name: str) -> str:
     """Return the claim of a volume, or else the path at which a service has it."""
+    from holdfast.api.objects.requests import is_sidecar
+
     for volume in (each for each in pod.spec.volumes if each.name == name):
         if claim := volume.volumeSource.persistentVolumeClaim.claimName:
             return claim

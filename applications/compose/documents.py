@@ -19,8 +19,7 @@ from typing import Any
 
 import yaml
 
-from holdfast.api import codec
-from holdfast.api.codec import yaml_scalars
+from holdfast.api.values import text_input, yaml_limits, yaml_scalars
 from holdfast.applications.compose import anchors
 from holdfast.applications.compose.errors import invalid, located
 from holdfast.system.network.ip_families import ALL_ADDRESSES
@@ -66,8 +65,8 @@ class _NodeLoader(yaml.CSafeLoader):
 @sized_cache(4)  # A command reads a file for the project's name, and again for its services.
 def parse(data: bytes) -> list[ComposeDocument]:
     """Return a file's documents, which you must not modify. Raises ApiError for invalid YAML."""
-    text = anchors.simplify(codec.decode_text(data))
-    codec.check_yaml_limits(text.encode())
+    text = anchors.simplify(text_input.decode_text(data))
+    yaml_limits.check_yaml_limits(text.encode())
     try:
         nodes = list(yaml.compose_all(text, Loader=_NodeLoader))
     except yaml.MarkedYAMLError as error:

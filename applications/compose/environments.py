@@ -9,7 +9,6 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -17,8 +16,7 @@ from typing import Any, NamedTuple
 from holdfast.api.values import names
 from holdfast.applications.compose.documents import ComposeDocument, KeyPath
 from holdfast.applications.compose.errors import invalid, located
-from holdfast.applications.compose.projects import SECTIONS
-from holdfast.applications.compose.schema import EXTENSION
+from holdfast.applications.compose.sections import EXTENSION, SECTIONS
 from holdfast.applications.model.templates import Interpolator
 from holdfast.system.text import phrases
 
@@ -159,6 +157,8 @@ def _declared(tree: Mapping[str, Any]) -> Mapping[str, Any]:
     extension = tree.get(EXTENSION)
     if not isinstance(extension, dict):
         return {}
+    import difflib
+
     if _KEY not in extension and (near := difflib.get_close_matches(_KEY, extension, 1, 0.75)):
         raise invalid(f"{EXTENSION}.{near[0]}", f'there is no such key; did you mean "{_KEY}"?')
     declared = extension.get(_KEY) or {}
@@ -176,6 +176,8 @@ def _part(path: str, name: str, tree: object, resets: Sequence[KeyPath]) -> Envi
         raise invalid(key, "must be a mapping with the key namespace")
     for each in tree:
         if each not in _KEYS and (each == EXTENSION or not each.startswith("x-")):
+            import difflib
+
             near = difflib.get_close_matches(each, _KEYS, 1)
             hint = f'did you mean "{near[0]}"?' if near else f"it has {', '.join(_KEYS)}"
             raise invalid(f"{key}.{each}", f"an environment has no such key; {hint}")

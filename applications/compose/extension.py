@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holdfast.applications.compose.errors import invalid
-from holdfast.applications.compose.schema import EXTENSION
+from holdfast.applications.compose.sections import EXTENSION
 from holdfast.applications.model.descriptions import ISSUER
 from holdfast.applications.model.validation import HOSTS_MAX
 

@@ -17,19 +17,19 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holdfast.api.errors import ApiError
-from holdfast.applications.compose import documents, environments, projects, schema, variables
+from holdfast.applications.compose import documents, environments, variables
 from holdfast.applications.compose.documents import ComposeDocument
 from holdfast.applications.compose.environments import EnvironmentPart, Environments
 from holdfast.applications.compose.errors import invalid, located
 from holdfast.applications.compose.known_values import DOTENV, KnownValues, ValueLedger
-from holdfast.applications.compose.projects import ComposeProject
 from holdfast.applications.compose.remarks import LoadRemarks
-from holdfast.applications.compose.short_forms import CutCommand
+from holdfast.applications.compose.sections import DEFAULT_CONTEXT, SECTIONS
 from holdfast.applications.compose.value_scopes import EnvFile, ValueScope
 from holdfast.applications.model.templates import is_private, names_in
 
 if TYPE_CHECKING:
     from holdfast.applications.compose.folders import FolderScan
+    from holdfast.applications.compose.projects import ComposeProject
 
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDE_NAMES = (
@@ -175,6 +175,8 @@ def outline(
 
 def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None]) -> ComposeProject:
     """Return the project with all its services. Raises ApiError that names the file and the key."""
+    from holdfast.applications.compose import projects
+
     loader = _Loader(files, warn, options.environment.get("HOME", "/"), options.known)
     if (found := loader.outline(options)) is None:
         raise missing_file(options)
@@ -213,7 +215,9 @@ def load(options: LoadOptions, files: ProjectFiles, warn: Callable[[str], None])
     for variable in _mounted_variables(model):
         ledger.note_names([variable], included.get(variable, values))
     environment = {name: scope.values[name] for name, scope in included.items()} | values.values
-    return ComposeProject(name, directory, source, model, environment, active, loader.remarks)
+    return projects.ComposeProject(
+        name, directory, source, model, environment, active, loader.remarks
+    )
 
 
 def missing_file(options: LoadOptions) -> ApiError:
@@ -393,6 +397,8 @@ class _Loader:
         return canonical
 
     def _canonical(self, document: ComposeDocument, scope: _Scope) -> ComposeDocument:
+        from holdfast.applications.compose import schema
+
         ledger = self._values
         values, advice = scope.values, ledger.known.advice
         interpolator = variables.FileInterpolator(values.values, self._warn, advice)
@@ -432,7 +438,7 @@ class _Loader:
             if present or not env_files:
                 values = self._with_files(values, directory, present)
             model = self.model(paths, _Scope(directory, values, includers))
-            sections = {key: model[key] for key in projects.SECTIONS if key in model}
+            sections = {key: model[key] for key in SECTIONS if key in model}
             self._keep_included_values(sections, values)
             included = documents.merge(included, sections)
         merged: dict[str, Any] = documents.merge(included, tree)
@@ -496,7 +502,7 @@ class _Loader:
         for service in tree.get("services", {}).values():
             if "build" in service:
                 # The default must not override the context of an earlier file.
-                service["build"][projects.DEFAULT_CONTEXT] = directory
+                service["build"][DEFAULT_CONTEXT] = directory
             if "label_file" in service:
                 service["label_file"] = [_absolute(directory, p) for p in service["label_file"]]
 
@@ -595,6 +601,8 @@ class _Loader:
 
 def _is_cut(value: object) -> bool:
     """Return whether a command, or that of one of some hooks, ends at a shell operator."""
+    from holdfast.applications.compose.short_forms import CutCommand
+
     hooks = (each for each in value if isinstance(each, dict)) if isinstance(value, list) else ()
     return isinstance(value, CutCommand) or any(_is_cut(v) for each in hooks for v in each.values())
 

@@ -17,7 +17,7 @@ from holdfast.applications.compose import binds, short_forms, support
 from holdfast.applications.compose.errors import located
 from holdfast.applications.compose.loader import COPY_BYTES_MAX
 from holdfast.applications.compose.projects import OWNER
-from holdfast.applications.compose.schema import EXTENSION
+from holdfast.applications.compose.sections import EXTENSION
 from holdfast.applications.compose.variables import InterpolatedText
 from holdfast.applications.model import names, templates
 from holdfast.applications.model.descriptions import VolumeOrigin

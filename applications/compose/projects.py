@@ -17,11 +17,8 @@ from typing import Any
 
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.compose.remarks import LoadRemarks
+from holdfast.applications.compose.sections import DEFAULT_CONTEXT, RESOURCE_SECTIONS
 
-RESOURCE_SECTIONS = ("networks", "volumes", "secrets", "configs")
-SECTIONS = ("services", *RESOURCE_SECTIONS)
-DEFAULT_CONTEXT = "default context"
-"""The key under which the loader passes the directory of a `build` that may have no context."""
 OWNER = "owning service"
 """The key under which an inherited mount names the service that declares it."""
 

@@ -20,9 +20,9 @@ from typing import Any
 from holdfast.api.features.gateway import exposure
 from holdfast.applications.compose import short_forms
 from holdfast.applications.compose.errors import invalid
+from holdfast.applications.compose.sections import EXTENSION
 from holdfast.applications.compose.variables import InterpolatedText
 
-EXTENSION = "x-holdfast"
 """The key of a service or a volume with the settings that Compose lacks."""
 
 Parser = Callable[[Any, str], Any]

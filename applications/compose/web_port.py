@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.objects import port_grants
 from holdfast.api.objects.port_grants import HostPortKey
 from holdfast.applications.compose import extension
-from holdfast.applications.compose.schema import EXTENSION
+from holdfast.applications.compose.sections import EXTENSION
 from holdfast.applications.model import published_ports
 from holdfast.applications.model.descriptions import ISSUER
 from holdfast.applications.model.http_ports import USUAL_PORTS, parse_port, usual_port

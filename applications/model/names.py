@@ -51,6 +51,18 @@ API_VERSIONS = {
     "Ingress": "networking.k8s.io/v1",
 }
 """The kinds of an application's objects, in the order in which they are written."""
+RESOURCES = {
+    "NetworkPolicy": "networkpolicies.networking.k8s.io",
+    "PersistentVolumeClaim": "persistentvolumeclaims",
+    "Secret": "secrets",
+    "ConfigMap": "configmaps",
+    "Service": "services",
+    "Job": "jobs.batch",
+    "Deployment": "deployments.apps",
+    "CronJob": "cronjobs.batch",
+    "Ingress": "ingresses.networking.k8s.io",
+}
+"""The resource of each of those kinds."""
 CLAIM = "PersistentVolumeClaim"
 WORKLOADS = ("Job", "Deployment", "CronJob")
 

@@ -14,7 +14,7 @@ from holdfast.api import release
 from holdfast.api.objects import ownership_labels
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
-from holdfast.applications.model import layouts, names, objects, records
+from holdfast.applications.model import layouts, names
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
@@ -46,6 +46,8 @@ class ObservedApplication:
     @cached_property
     def live(self) -> LiveTrees:
         """The application's objects in the form that the merge uses."""
+        from holdfast.applications.model import objects
+
         return objects.trees_of(self.own)
 
     @cached_property
@@ -60,6 +62,8 @@ class ObservedApplication:
 
     def stored_variables(self, spec: ApplicationSpec, service: str) -> dict[str, bytes]:
         """Return what the Secret with a service's variables has, including the edits."""
+        from holdfast.applications.model import objects
+
         return objects.data_of(self.live.get(variables_key(spec, service)))
 
 
@@ -83,9 +87,7 @@ def is_own(spec: ApplicationSpec, key: ObjectName, message: ApiObject) -> bool:
     Variables that all services share may be in a Secret that was made by hand.
     """
     metadata = message.metadata
-    if metadata.ownerReferences or ownership_labels.are_copied(
-        records.resource_of(key[0]), metadata
-    ):
+    if metadata.ownerReferences or ownership_labels.are_copied(names.RESOURCES[key[0]], metadata):
         return False
     if (owner := application_in(metadata.labels)) is None:
         holder = layouts.of(spec).variables_holder

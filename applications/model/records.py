@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from google.protobuf.message import DecodeError
 
-from holdfast.api import kinds
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationOverrides,
     ApplicationRelease,
@@ -33,7 +32,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import release_marks
 from holdfast.applications.model.descriptions import Description
-from holdfast.applications.model.names import API_VERSIONS, ObjectName
+from holdfast.applications.model.names import API_VERSIONS, RESOURCES, ObjectName
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -184,7 +183,7 @@ class ReleaseBasis(NamedTuple):
 
 def resource_of(kind: str) -> str:
     """Return the resource of one of the kinds in `API_VERSIONS`."""
-    return kinds.by_kind(API_VERSIONS[kind], kind).resource
+    return RESOURCES[kind]
 
 
 def lasting_changes(steps: Iterable[PlannedStep]) -> Iterator[ObjectChange]:

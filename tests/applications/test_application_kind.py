@@ -3,9 +3,11 @@
 import pytest
 
 from holdfast.api.errors import ApiError
+from holdfast.api.kinds import by_kind
 from holdfast.api.objects import conditions
 from holdfast.applications.controller.application_status import OPTIONS
 from holdfast.applications.model import kinds
+from holdfast.applications.model.names import API_VERSIONS, RESOURCES
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.control.planning.diagnosis.result import ProblemState
 from holdfast.control.registry.intents import Propagation
@@ -113,3 +115,8 @@ async def test_a_deletion_without_cascade_leaves_it_running(shop):
     await shop.world.delete(kinds.APPLICATIONS, "shop", propagation=Propagation.ORPHAN)
     await shop.world.settle()
     assert shop.application is None and shop.running == ["app:1 a$b"]
+
+
+def test_the_table_of_resources_agrees_with_the_kinds() -> None:
+    declared = {kind: by_kind(api, kind).resource for kind, api in API_VERSIONS.items()}
+    assert declared == RESOURCES

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.api.codec.text_input import decode_text
 from holdfast.api.errors import ApiError
 from holdfast.api.rpc.v1.gateways_pb2 import ErrorPages
+from holdfast.api.values.text_input import decode_text
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import ConfigMap

@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.objects import owners
-from holdfast.applications.model import names, observation, records
+from holdfast.applications.model import names, observation
 from holdfast.applications.operations import containers, pod_states, services
 from holdfast.applications.operations.client import follow_list
 from holdfast.system.process.concurrency import in_background, wait_for_event
@@ -30,7 +30,7 @@ DELETED_PODS_MAX = 1000
 _RESOURCES = {
     "Pod": "pods",
     "ReplicaSet": "replicasets.apps",
-    **{kind: records.resource_of(kind) for kind in names.WORKLOADS},
+    **{kind: names.RESOURCES[kind] for kind in names.WORKLOADS},
 }
 
 

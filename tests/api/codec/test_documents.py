@@ -12,8 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from holdfast.api import codec
-from holdfast.api.codec import documents, yaml_scalars
+from holdfast.api.codec import documents
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.values import yaml_scalars
 from tests.support.texts import texts
 
 

@@ -10,6 +10,9 @@ import re
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.values import text_encoding
 
+JSON_MAX_BYTES = 3 << 20
+"""The size limit of a request body, as in Kubernetes. It is twice the limit of a stored object,
+because JSON is longer than protobuf and a client sends back the managedFields that it read."""
 DEPTH_MAX = 100  # nested lists and objects
 # A byte-order mark in column 0. One inside a YAML value would be indented, and is kept.
 _BYTE_ORDER_MARK = re.compile("^\ufeff", re.MULTILINE)
