@@ -143,9 +143,9 @@ def _may_list(
 
 
 def _kinds_for(view: Cache, request: wire.ApplicationReportRequest, caller: Identity) -> list[str]:
-    """Return the kinds that a request reads, workloads first. Raises ApiError (Forbidden)."""
+    """Return the kinds that a request reads. Raises ApiError (Forbidden)."""
     others = (kind for kind, parts in _PARTS_THAT_READ.items() if parts & {*request.parts})
-    needed = *names.WORKLOADS, *others
+    needed = *others, *names.WORKLOADS
     return [kind for kind in needed if _may_list(view, request, caller, _resource_of(kind))]
 
 
