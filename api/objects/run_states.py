@@ -206,8 +206,8 @@ class WorkloadRunState(NamedTuple):
 
     def merged(self, base: WorkloadRunState, wanted: WorkloadRunState) -> WorkloadRunState:
         """Return this state with the fields that differ from `base` to `wanted`."""
-        sides = zip(self._fields, base, wanted, strict=True)
-        return self._replace(**{name: new for name, old, new in sides if old != new}).trimmed()
+        sides = zip(self, base, wanted, strict=True)
+        return self._make(own if old == new else new for own, old, new in sides).trimmed()
 
     def failure_at(self, replicas: int) -> ReplicaFailure | None:
         """Return the failure if it holds for a Deployment with this number of replicas."""
