@@ -68,8 +68,8 @@ class ServingCheck:
             return "another part of the application is not ready"
         for key in self._ingresses:  # This comes before the wait: a certificate needs DNS.
             hosts = operations.hosts_in({key: self._live[key]})
-            is_site = not all(hosts.values())  # Its redirects would only repeat the advice.
-            needs_advice = waits and is_site and exposure.needs_directions(self._live[key])
+            serves = not all(hosts.values())  # Redirects would only repeat the advice.
+            needs_advice = waits and serves and exposure.needs_directions(self._live[key])
             if needs_advice or not self._added.isdisjoint(hosts):
                 await self._print_directions(key)
         pending = await self._wait(self._ingresses, self._host_of) if waits else {}
