@@ -12,8 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import application_labels
-from holdfast.api.objects.application_labels import PROJECTS, SITE_LABEL, SITES
+from holdfast.api.objects.application_labels import PROJECTS, SITES, STORED_SUFFIX
 from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.model import names
 from holdfast.system.structures.sized_caches import sized_cache
@@ -75,7 +74,7 @@ class ApplicationLayout(NamedTuple):
     uses_default_class: bool = False
     """Whether its Ingresses get the cluster's default class, instead of the built-in one."""
     has_file: bool = True
-    """Whether advice names the keys of a Compose file, instead of flags. Only wording reads it."""
+    """Whether advice names the keys of a Compose file, instead of flags. It decides no object."""
 
     @property
     def title(self) -> str:
@@ -115,7 +114,7 @@ def project(name: str) -> ApplicationLayout:
     """Return the layout of a Compose project."""
     label = names.label_value(name)
     labels = {names.PROJECT_LABEL: label}
-    secret = names.distinct_name(name) + application_labels.STORED_SUFFIX
+    secret = names.distinct_name(name) + STORED_SUFFIX
     return ApplicationLayout(PROJECT, name, (PROJECTS, label), labels, labels, labels, secret)
 
 
@@ -126,11 +125,11 @@ def site(name: str) -> ApplicationLayout:
         SITE,
         name,
         (SITES, name),
-        labels={SITE_LABEL: name, names.MANAGED_BY: application_labels.SITE_MANAGER},
+        labels={names.SITE_LABEL: name, names.MANAGED_BY: names.SITE_MANAGER},
         pod_labels={},
         copy_labels={"holdfast.dev/site-copy": names.label_value(name)},
         stored_secret=names.variables_secret(f"{name}.site"),
-        service_label=SITE_LABEL,
+        service_label=names.SITE_LABEL,
         object_name=str,
         repository=STORED_IMAGES + name,
         web_service=name,

@@ -78,11 +78,6 @@ class ApplicationClient:
         return self.layout.name
 
     @property
-    def is_site(self) -> bool:
-        """Whether it is a site."""
-        return self.layout.kind == layouts.SITE
-
-    @property
     def selector(self) -> str:
         """The label selector of its objects."""
         return ",".join(map("=".join, self.layout.labels.items()))
@@ -291,9 +286,8 @@ class ApplicationClient:
         return {keys[key]: message for key, message in found.items()}
 
 
-async def locate(client: Client, namespace: str, name: str, *, is_site: bool) -> ApplicationClient:
+async def locate(client: Client, namespace: str, layout: ApplicationLayout) -> ApplicationClient:
     """Return the client for a site or a project, whether it exists or not."""
-    layout = layouts.site(name) if is_site else layouts.project(name)
     return _among(client, namespace, layout, await _stored(client, namespace))
 
 

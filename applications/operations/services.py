@@ -178,7 +178,7 @@ async def find(application: ApplicationClient, name: str) -> DeployedService:
 
 async def list_pods(application: ApplicationClient) -> list[Pod]:
     """Return pods among which are all of the application's. See `DeployedService.pods_among`."""
-    selector = _pod_selector(application)
+    selector = application.layout.pod_selector
     return (await application.client.list("pods", application.namespace, labels=selector)).objects
 
 
@@ -186,7 +186,7 @@ def follow_pods(application: ApplicationClient) -> AsyncGenerator[list[Pod]]:
     """Yield the result of `list_pods` at once, and after each change."""
     from holdfast.applications.operations.client import follow_list
 
-    selector = _pod_selector(application)
+    selector = application.layout.pod_selector
     return follow_list(application.client, "pods", application.namespace, labels=selector)
 
 
@@ -212,11 +212,3 @@ async def running_pod(application: ApplicationClient, service: DeployedService) 
 def _preference(pod: Pod) -> tuple[bool, bool, str]:
     is_stopping = pod.metadata.HasField("deletionTimestamp")
     return is_stopping, not readiness.pod_ready(pod), pod.metadata.name
-
-
-def _pod_selector(application: ApplicationClient) -> str:
-    """Return a label selector that matches at least the application's pods.
-
-    A site's pods have only the name of their workload as a label.
-    """
-    return names.SITE_LABEL if application.is_site else application.selector

@@ -66,7 +66,7 @@ async def make_copy(original: ApplicationClient, namespace: str, options: CopyOp
         service = copy_plans.choose_service(host, options.service, spec, live)
         hosts.hosts.append(HostOverride(service=service, host=host))
     await _check_namespace(client, original.namespace, namespace)
-    target = await applications.locate(client, namespace, original.name, is_site=original.is_site)
+    target = await applications.locate(client, namespace, original.layout)
     scope = copy_plans.scope_of(
         spec, original.namespace, namespace, allows_egress=options.allow_egress
     )

@@ -26,7 +26,7 @@ from holdfast.applications.compose import env_files, procfiles, variables
 from holdfast.applications.compose.errors import located
 from holdfast.applications.compose.known_values import KnownValues
 from holdfast.applications.compose.reading import HostFlags
-from holdfast.applications.model import descriptions
+from holdfast.applications.model import descriptions, layouts
 from holdfast.cli import session
 from holdfast.cli.features.images import builders, publisher
 from holdfast.cli.session import ClusterTarget, WarningPrinter
@@ -414,7 +414,7 @@ def _read_site(
     async def locate(
         client: Client, settings: ReleaseOptions
     ) -> tuple[ApplicationClient, ApplicationSource]:
-        application = await applications.locate(client, site.namespace, site.name, is_site=True)
+        application = await applications.locate(client, site.namespace, layouts.site(site.name))
         options.announce(target, application)
         # The leader takes these from what is in effect when the release's turn comes.
         given = site._replace(variables=None if env_text is None else {})

@@ -24,7 +24,7 @@ from holdfast.applications.compose import environments, procfiles
 from holdfast.applications.compose.description import SiteFlags, describe_site
 from holdfast.applications.compose.errors import invalid
 from holdfast.applications.compose.promoted_images import ImageSubstitution
-from holdfast.applications.model import descriptions, promoted_files, promotion, records
+from holdfast.applications.model import descriptions, layouts, promoted_files, promotion, records
 from holdfast.applications.model.promotion import PromotionChoices, PromotionSides
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.applications.model.templates import Interpolator
@@ -102,7 +102,7 @@ class PromotedSource:
                 f'the namespace "{self.application.namespace}" has no {self.application.title}'
                 " whose hosts and settings to keep: deploy it there once",
             )
-        elif self.application.is_site:
+        elif self.application.layout.kind == layouts.SITE:
             description, warnings = describe_site(self._site_flags(), state.previous)
         else:
             description, warnings = promotion.with_code(
@@ -203,9 +203,9 @@ async def open_source(
     """Return the source of the destination's release, and add to its settings. Raises ApiError."""
     origin, project = promoted.application, None
     namespace = chosen.cluster.namespace
-    found = await applications.locate(client, namespace, origin.name, is_site=origin.is_site)
+    found = await applications.locate(client, namespace, origin.layout)
     application = chosen.annotate(found)
-    if origin.is_site:
+    if origin.layout.web_service:
         settings.keptSettings.extend(SiteFlags(origin.name, "").omitted)
     elif chosen.environment:
         await chosen.check_name(application)

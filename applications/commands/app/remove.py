@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import click
 
 from holdfast.applications.commands.app.selection import changing_application
-from holdfast.applications.model import inventory, names
+from holdfast.applications.model import inventory, layouts, names
 from holdfast.applications.model.inventory import ApplicationObject
 from holdfast.applications.model.names import CLAIM
 from holdfast.applications.operations import client as applications
@@ -70,9 +70,9 @@ async def remove(application: ApplicationClient, *, delete_data: bool, yes: bool
 async def _check_no_namesake(application: ApplicationClient) -> None:
     """Refuse to delete data if the user may mean what a removal has left under the same name."""
     name, namespace = application.name, application.namespace
-    namesake = await applications.locate(
-        application.client, namespace, name, is_site=not application.is_site
-    )
+    is_site = application.layout.kind == layouts.SITE
+    other = layouts.project(name) if is_site else layouts.site(name)
+    namesake = await applications.locate(application.client, namespace, other)
     if not any(
         item.is_variables
         for item in inventory.listed(await namesake.objects(("Secret",)))
@@ -81,7 +81,7 @@ async def _check_no_namesake(application: ApplicationClient) -> None:
         return
     step = f"holdfast compose -p {name} -n {namespace} down -v"
     message = f"both a site and a project are named {name}. To delete the project: {step}"
-    if namesake.is_site:
+    if not is_site:
         step = f"holdfast delete secret {names.variables_secret(name)} -n {namespace}"
         message += f". To delete the site's variables: {step}"
     raise click.ClickException(message)

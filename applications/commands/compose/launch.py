@@ -147,9 +147,7 @@ async def release(
     if kept and not options.no_start:
         await _resume(cluster, kept, options)
     # The description in effect has changed, and with it the numbers of replicas.
-    current = await applications.locate(
-        cluster.client, cluster.namespace, cluster.name, is_site=False
-    )
+    current = await applications.locate(cluster.client, cluster.namespace, cluster.layout)
     started = [name for name in source.selected if name not in options.dormant]
     application = replace(cluster, stored=current.stored)
     return Launch(application, before, started, request.spec.description, outcome)

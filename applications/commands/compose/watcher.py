@@ -143,9 +143,7 @@ class ProjectWatcher:
     async def _current(self) -> ApplicationClient:
         """Return the client with the project's latest release."""
         cluster = self._cluster
-        found = await applications.locate(
-            cluster.client, cluster.namespace, cluster.name, is_site=False
-        )
+        found = await applications.locate(cluster.client, cluster.namespace, cluster.layout)
         await _check_not_deployed(found)
         return replace(cluster, stored=found.stored)
 

@@ -17,7 +17,7 @@ from holdfast.applications.commands.projects.project_targets import (
     ProjectPresence,
     ProjectUse,
 )
-from holdfast.applications.model import names, records, shared_pods
+from holdfast.applications.model import layouts, names, records, shared_pods
 from holdfast.applications.operations import client as applications
 from holdfast.applications.operations import pod_states
 
@@ -43,7 +43,7 @@ async def locate(
             context, own = await asyncio.gather(*(_with_objects(*each) for each in places))
         namespace = project_targets.choose(use, name, context, own)
         project = next(found for place, found in places if place.namespace == namespace)
-    project = project or await applications.locate(client, namespace, name, is_site=False)
+    project = project or await applications.locate(client, namespace, layouts.project(name))
     return replace(project, context=target.context or "")
 
 
@@ -70,7 +70,7 @@ async def _place(
 ) -> tuple[ProjectPlace, ApplicationClient | None]:
     """Return whether a project is deployed in a namespace, as far as the user may see."""
     with tolerating(Reason.FORBIDDEN):
-        project = await applications.locate(client, namespace, name, is_site=False)
+        project = await applications.locate(client, namespace, layouts.project(name))
         presence = (
             ProjectPresence.DEPLOYED if await is_deployed(project) else ProjectPresence.ABSENT
         )

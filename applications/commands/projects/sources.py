@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.applications.model import names
+from holdfast.applications.model import layouts, names
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -46,7 +46,7 @@ async def observe_site(client: Client, namespace: str, name: str) -> DeployedFor
     from holdfast.applications.operations import client as applications
 
     with tolerating(Reason.FORBIDDEN):
-        site = await applications.locate(client, namespace, name, is_site=True)
+        site = await applications.locate(client, namespace, layouts.site(name))
         return DeployedForms(bool(await site.objects(names.WORKLOADS)), site.stored is not None)
     return DeployedForms()
 

@@ -22,6 +22,7 @@ from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.applications.commands.projects import completers
 from holdfast.applications.commands.projects.files import LocalFiles
 from holdfast.applications.compose.errors import invalid
+from holdfast.applications.model import layouts
 from holdfast.cli import session
 
 if TYPE_CHECKING:
@@ -75,7 +76,8 @@ class ApplicationTarget:
         with tolerating(*[Reason.NOT_FOUND] * is_named):
             found = await applications.find(client, namespace, self.name, preferred=nearby)
             return self.annotate(found)
-        new = await applications.locate(client, namespace, self.name or nearby, is_site=is_site)
+        layout = (layouts.site if is_site else layouts.project)(self.name or nearby)
+        new = await applications.locate(client, namespace, layout)
         await self.check_name(new)
         return self.annotate(new)
 
@@ -93,7 +95,7 @@ class ApplicationTarget:
         if not (self.environment and outline) or outline.is_name_given or application.stored:
             return
         found = await applications.find_all(application.client, application.namespace)
-        others = [each.name for each in found if not each.is_site]
+        others = [each.name for each in found if each.layout.kind == layouts.PROJECT]
         if others and application.name == outline.name and outline.name not in others:
             raise invalid(
                 outline.source,

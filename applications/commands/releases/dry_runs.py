@@ -80,7 +80,7 @@ def print_objects(
 ) -> None:
     """Print objects in the format of `-o`. Secrets are left out unless they were asked for."""
     assert options.manifests is not None, "there is a format"
-    order = _SITE_ORDER if application.is_site else {}
+    order = {} if application.layout.has_file else _SITE_ORDER
     listed = sorted(trees, key=lambda tree: order.get(tree["kind"], 0))
     secrets = [tree["metadata"]["name"] for tree in listed if tree["kind"] == "Secret"]
     if secrets and not (options.show_values or options.manifests.by_name):

@@ -15,7 +15,7 @@ from holdfast.applications.compose.known_values import KnownValues
 from holdfast.applications.compose.site_values import SiteValues
 from holdfast.applications.compose.value_rule import ValueAnswer
 from holdfast.applications.controller.dashboard import requests
-from holdfast.applications.model import descriptions, records
+from holdfast.applications.model import descriptions, layouts, records
 from holdfast.applications.model.descriptions import NO_ISSUER, Description
 from holdfast.applications.operations import operations, variables
 from holdfast.applications.operations.client import ApplicationClient
@@ -34,7 +34,7 @@ async def deploy(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     """Deploy a site that is new or was removed. It never changes one that runs. Raises ApiError."""
     values, warnings, problem = await requests.read_environment(fields)
     site = _parse(fields, values, problem)
-    application = await requests.locate_for(viewer, site.namespace, site.name, is_site=True)
+    application = await requests.locate_for(viewer, site.namespace, layouts.site(site.name))
 
     def find_problems() -> dict[str, str]:
         host, issuer = site.host or "", "" if site.issuer == NO_ISSUER else site.issuer or ""
@@ -85,7 +85,7 @@ async def edit(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
     A field that is absent keeps its value, so the form does not take back somebody else's release.
     """
     application, _ = await requests.load(viewer, fields)
-    if not application.is_site:
+    if application.layout.has_file:
         raise ApiError(Reason.BAD_REQUEST, "a project's images and ports are in its Compose file")
     if (previous := await operations.latest_description(application)) is None:
         raise ApiError(Reason.NOT_FOUND, f"the {application.title} has no release: deploy it")

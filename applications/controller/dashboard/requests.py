@@ -12,7 +12,7 @@ from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects.application_labels import PROJECTS, SITES
 from holdfast.api.values import names
 from holdfast.applications.compose import env_files, variables
-from holdfast.applications.model import records
+from holdfast.applications.model import layouts, records
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.applications.operations.client import ApplicationClient, ReleaseRequest, locate
 from holdfast.control.dashboard.fields import JsonFields
@@ -40,10 +40,10 @@ WRITTEN_S = 10.0
 
 
 async def locate_for(
-    viewer: DashboardViewer, namespace: str, name: str, *, is_site: bool
+    viewer: DashboardViewer, namespace: str, layout: layouts.ApplicationLayout
 ) -> ApplicationClient:
     """Return an application, which need not exist, as the signed-in user. Raises ApiError."""
-    return await locate(viewer.client.managed_by(FIELD_MANAGER), namespace, name, is_site=is_site)
+    return await locate(viewer.client.managed_by(FIELD_MANAGER), namespace, layout)
 
 
 async def application_in(viewer: DashboardViewer, fields: JsonFields) -> ApplicationClient:
@@ -54,7 +54,7 @@ async def application_in(viewer: DashboardViewer, fields: JsonFields) -> Applica
     if problem := names.label_value(name):
         raise ApiError(Reason.BAD_REQUEST, f"name: {problem}")
     namespace = fields.required_text("namespace")
-    return await locate_for(viewer, namespace, name, is_site=resource == SITES)
+    return await locate_for(viewer, namespace, layouts.of_owner((resource, name)))
 
 
 def check_size(application: ApplicationClient, count: int, size_bytes: int) -> None:

@@ -28,7 +28,7 @@ from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.errors import ApiError
 from holdfast.applications.commands.compose import formats, rows, snapshots
 from holdfast.applications.commands.compose.rows import ContainerRow
-from holdfast.applications.model import names
+from holdfast.applications.model import layouts, names
 from holdfast.applications.model.kinds import APPLICATIONS
 from holdfast.applications.model.reports import DockerState
 from holdfast.applications.operations import client as applications
@@ -185,7 +185,9 @@ class DockerStandIn:
         found = []
         for project in projects:
             namespace = names.object_name(project)
-            application = await applications.locate(self._client, namespace, project, is_site=False)
+            application = await applications.locate(
+                self._client, namespace, layouts.project(project)
+            )
             snapshot = await snapshots.read(application)
             services = {each.name: each for each in snapshot.services}
             present = containers.without_leftovers(snapshot.services, snapshot.containers)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.applications.commands.compose import formats, tables
+from holdfast.applications.model import layouts
 from holdfast.applications.model.reports import DockerState
 from holdfast.cli import session
 from holdfast.cli.session import ClusterTarget
@@ -65,7 +66,8 @@ async def command(
         found = await listing.find_readable(client)
     rows = []
     for project in sorted(found, key=lambda each: (each.name, each.namespace)):
-        if project.is_site or (patterns and not any(p.search(project.name) for p in patterns)):
+        is_filtered = patterns and not any(p.search(project.name) for p in patterns)
+        if project.layout.kind != layouts.PROJECT or is_filtered:
             continue
         states = Counter(
             each.state
