@@ -23,6 +23,7 @@ from typing import Any
 from holdfast.api.client import Client
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects.listening_ports import PodListeners
 from holdfast.api.objects.readiness import pod_finished
 from holdfast.api.rpc.v1 import sessions_pb2
 from holdfast.api.rpc.v1.usage_pb2 import Follow, Followed, NodeUsage
@@ -290,9 +291,10 @@ class HollowNode:
         )
 
     def _probe(self, machine: PodMachine, instruction: instructions.RunProbe) -> None:
-        event = events.ProbeFinished(
-            instruction.container, instruction.id, instruction.kind, True, ""
-        )
+        name, container_id, kind, _ = instruction
+        event: events.Event = events.ProbeFinished(name, container_id, kind, True, "")
+        if kind is events.ProbeKind.LISTENING:
+            event = events.ListenersRead(name, container_id, PodListeners())
         self._schedule(PROBE_S, self.pods.deliver, machine.uid, event)
 
     def _hook(self, machine: PodMachine, instruction: instructions.RunHook) -> None:

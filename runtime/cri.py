@@ -508,6 +508,11 @@ class CriRuntime:
             podports.listening_sockets, await self._sandbox_pid(sandbox_id)
         )
 
+    async def has_unix_listener(self, sandbox_id: str) -> bool:
+        """Return whether a Unix socket is known to listen in the sandbox's network."""
+        process = await self._sandbox_pid(sandbox_id)
+        return await asyncio.to_thread(podports.has_unix_listener, process)
+
     async def inbound_traffic(self, sandbox_id: str) -> InboundTraffic:
         """Return the traffic that the host's kernel sees in the sandbox's network."""
         tables = Path(f"/proc/{await self._sandbox_pid(sandbox_id)}/net")

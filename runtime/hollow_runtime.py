@@ -269,6 +269,10 @@ class HollowRuntime:
         """Return no socket, because a hollow sandbox has no network of its own."""
         return []
 
+    async def has_unix_listener(self, sandbox_id: str) -> bool:  # noqa: ARG002
+        """Return False, because a hollow sandbox has no network of its own."""
+        return False
+
     async def inbound_traffic(self, sandbox_id: str) -> InboundTraffic:  # noqa: ARG002
         """Return no traffic, because a hollow sandbox has no network of its own."""
         return InboundTraffic()

@@ -431,6 +431,9 @@ class Runtime(Protocol):
     async def listening_sockets(self, sandbox_id: str) -> list[ListeningSocket]:
         """Return the listening TCP sockets of the sandbox's network, or none if that is unknown."""
 
+    async def has_unix_listener(self, sandbox_id: str) -> bool:
+        """Return whether a Unix socket is known to listen in the sandbox's network."""
+
     async def inbound_traffic(self, sandbox_id: str) -> InboundTraffic:
         """Return the traffic that the host's kernel sees in the sandbox's network."""
 

@@ -33,6 +33,7 @@ LISTENERS_MAX = 256
 SOCKETS_MAX = 4096
 """The most TCP sockets that are searched for a client's connection."""
 _TCP_LISTEN, _TCP_TIME_WAIT = "0A", "06"
+_UNIX_LISTEN = b"00010000"
 _CLONE_NEWNET = 0x40000000
 _LOOPBACKS = ("127.0.0.1", "::1")
 
@@ -68,6 +69,13 @@ def listening_sockets(process: int) -> list[ListeningSocket]:
                     break
                 sockets.append(_parse_socket(local))
     return sockets if len(sockets) <= LISTENERS_MAX else []
+
+
+def has_unix_listener(process: int) -> bool:
+    """Return whether a Unix socket listens in the network namespace of a PID. It blocks."""
+    with contextlib.suppress(OSError), Path(f"/proc/{process}/net/unix").open("rb") as lines:
+        return any(line.split()[3:4] == [_UNIX_LISTEN] for line in islice(lines, 1, SOCKETS_MAX))
+    return False
 
 
 def inbound_traffic(tables: Path) -> InboundTraffic:

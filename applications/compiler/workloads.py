@@ -23,6 +23,7 @@ from holdfast.api.objects import (
     config_hashes,
     configuration,
     first_request,
+    listening_ports,
     reloader,
     rollouts,
     run_states,
@@ -184,6 +185,8 @@ def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> 
             member.refuse("restart", reason)
     if descriptions.has_names(pod.service) and not pod.compilation.facts.is_portable:
         annotations[STABLE_HOSTNAMES] = "true"
+        if listening_ports.is_observed(template) and (declared := _declared_ports(members)):
+            annotations[listening_ports.DECLARED] = declared
     sources = [volume.volumeSource for volume in template.spec.volumes]
     has_files = any(each.HasField("secret") or each.HasField("configMap") for each in sources)
     if pod.layout.variables_holder:
@@ -191,6 +194,15 @@ def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> 
     elif has_files or any(member.secrets for member in members):
         annotations[reloader.AUTO] = "true"  # It is built in, and an add-on to Kubernetes.
     return deployment
+
+
+def _declared_ports(members: Sequence[PodDraft]) -> str:
+    """Return the value of `listening_ports.DECLARED`. A disabled health check disables that too."""
+    services = [member.service for member in members]
+    if any(each.healthSettings.disabled for each in services):
+        return listening_ports.NO_WAIT
+    declared = (published_ports.tcp_ports(each) or each.resolvedImage.ports for each in services)
+    return listening_ports.format_ports(port for ports in declared for port in ports)
 
 
 def _rollback_annotations(members: Sequence[PodDraft]) -> dict[str, str]:

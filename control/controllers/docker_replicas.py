@@ -15,13 +15,13 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from holdfast.api.messages import copy_of, remove_where
-from holdfast.api.objects import events, readiness, run_states
+from holdfast.api.objects import events, listening_ports, readiness, run_states
 from holdfast.api.objects.release_marks import is_being_released
 from holdfast.api.objects.replica_settings import RUN_ONCE, STABLE_HOSTNAMES
 from holdfast.api.objects.run_states import RunEvent
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.controllers import file_handovers
+from holdfast.control.controllers import file_handovers, port_waits
 from holdfast.control.controllers.file_handovers import deployment_of
 from holdfast.control.controllers.pod_tally import ReplicaState
 from holdfast.control.controllers.reconcile import ClusterView, Decision, WriteAction
@@ -110,19 +110,22 @@ def pod_templates(
     """Return the templates of at most `count` new pods, or None if all get `template` as it is.
 
     Each gets what a template cannot have: a host name, a restart limit that can change, init
-    containers that run only once, and the files of a kept pod.
+    containers that run only once, the files of a kept pod, and the ports to wait for.
     """
     entry = deployment_of(view, replica_set)
     settings = entry.message.metadata.annotations if entry else {}
     once, limit = template.metadata.annotations.get(RUN_ONCE), settings.get(run_states.MAX_RESTARTS)
     has_name = template.spec.hostname or template.spec.hostnameOverride or template.spec.hostNetwork
     is_numbered = settings.get(STABLE_HOSTNAMES) == "true" and not has_name
-    kept = []
+    kept, wait = [], None
     if entry and STABLE_HOSTNAMES in settings:
         kept = file_handovers.predecessors(view, entry.message, replica_set.spec.template)
-    if not (once or limit or is_numbered or kept):
+        wait = port_waits.wait_for(view, entry.message, replica_set)
+    if not (once or limit or is_numbered or kept or wait):
         return None
     template = copy_of(template)
+    if wait:
+        template.metadata.annotations[listening_ports.AWAITED] = wait.annotation()
     if limit:
         template.metadata.annotations[run_states.MAX_RESTARTS] = limit
     if once and _has_initialized(view, replica_set, groups):

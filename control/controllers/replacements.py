@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import conditions, kept_pods, readiness, rollouts, terminations
+from holdfast.api.objects import conditions, readiness, rollouts, run_states, terminations
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.references import selects
 from holdfast.control.cache.indexes import OWNER
@@ -41,7 +41,7 @@ def is_being_replaced(view: ClusterView, service: Service, lost: Iterable[str]) 
     if any(map(is_rolling_out, deployments)):
         return True
     remaining = filter(None, (view.get("pods", namespace, name) for name in lost))
-    return all(_was_told_to_stop(entry.message) for entry in remaining) and any(
+    return all(_stops_on_request(entry.message) for entry in remaining) and any(
         sum(map(_has_crashed, _pods_of(view, each))) < each.spec.replicas for each in deployments
     )
 
@@ -69,16 +69,16 @@ def _pods_of(view: ClusterView, deployment: Deployment) -> Iterator[Pod]:
             yield entry.message
 
 
-def _was_told_to_stop(pod: Pod) -> bool:
+def _stops_on_request(pod: Pod) -> bool:
     """Return whether a pod is being deleted, stopped or restarted in place."""
     ready = conditions.condition(pod.status.conditions, "Ready")
     is_restarting = ready is not None and ready.reason == terminations.RESTARTED_BY_OPERATION
-    return pod.metadata.HasField("deletionTimestamp") or kept_pods.is_stopped(pod) or is_restarting
+    return pod.metadata.HasField("deletionTimestamp") or run_states.is_halted(pod) or is_restarting
 
 
 def _has_crashed(pod: Pod) -> bool:
     """Return whether a pod that is meant to run is unready since a container ended by itself."""
-    if readiness.pod_finished(pod) or _was_told_to_stop(pod):
+    if readiness.pod_finished(pod) or _stops_on_request(pod):
         return False
     statuses = (*pod.status.initContainerStatuses, *pod.status.containerStatuses)
     return any(not status.ready and _has_ended_by_itself(status) for status in statuses)

@@ -18,6 +18,7 @@ from holdfast.api.objects import (
     application_helpers,
     first_request,
     intorstring,
+    listening_ports,
     probe_failures,
     readiness,
     taints,
@@ -182,9 +183,13 @@ def _all_container_problems(
         if (status := mains.get(container.name)) is not None:
             problems = _container_problems(status, container, warnings, "container", events, now)
             has_request = status.started and first_request.of_container(pod, status.name)
+            obstacle = listening_ports.obstacle(pod, status.name)
             for problem in problems:
                 if has_request and problem.reason == "ProbeNotPassed":
                     yield _unanswered(status, container, events) or problem
+                elif obstacle and problem.reason == "ProbeNotPassed":
+                    text = f"container {status.name} runs, but {obstacle}"
+                    yield HealthProblem("ProbeNotPassed", text)
                 else:
                     yield problem
 

@@ -372,6 +372,9 @@ class InstructionExecutor:
             return None
         ip = machine.ip or self._deps.node_context.host_ip
         runtime, probe = self._deps.runtime, instruction.probe
+        if instruction.kind is events.ProbeKind.LISTENING:
+            found = await listeners.read(runtime, machine.sandbox_id, machine.pod)
+            return events.ListenersRead(instruction.container, instruction.id, found)
         code = 0
         if instruction.kind is not events.ProbeKind.FIRST_REQUEST:
             ok, message = await probes.run_probe(

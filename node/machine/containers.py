@@ -24,7 +24,7 @@ from holdfast.node.machine.backoff import (
 )
 from holdfast.node.machine.events import ProbeKind
 from holdfast.node.machine.instructions import RunProbe
-from holdfast.node.machine.probes import ProbeState
+from holdfast.node.machine.probes import ListenerState, ProbeState
 
 AFTER_WAIT_S = 2
 """The minimum time from SIGTERM to SIGKILL if a preStop hook or other containers delayed a stop."""
@@ -167,6 +167,7 @@ class ContainerRecord:
         "in_hook",
         "init",
         "interrupted",
+        "listener_state",
         "name",
         "next_at",
         "out_of_memory",
@@ -227,6 +228,7 @@ class ContainerRecord:
         self.wait_reason = ""
         self.wait_message = ""
         self.probes: tuple[ProbeState, ...] = ()  # An unanswered first request is the last.
+        self.listener_state: ListenerState | None = None  # It is among `probes` too.
         self.first_status = 0  # The HTTP status of the answer to its first request.
         self.in_hook = False  # The postStart hook is running.
         self.hook_failure = ""  # The postStart hook's error, which ends the run.
@@ -277,13 +279,18 @@ class ContainerRecord:
         """Return the probes to run. Until the startup probe succeeds, it is the only one.
 
         The readiness probe also waits for the answer to the first request, so that it runs right
-        after that answer, and not up to a period later.
+        after that answer, and not up to a period later. It waits for the pod's port likewise.
         """
         if not self.started:
             return tuple(item for item in self.probes if item.kind is ProbeKind.STARTUP)
         if self.probes and self.probes[-1].kind is ProbeKind.FIRST_REQUEST:
             return tuple(item for item in self.probes if item.kind is not ProbeKind.READINESS)
-        return self.probes
+        if (polls := self.listener_state) is None or polls.ok:
+            return self.probes
+        if not polls.follows_health_check:
+            return tuple(item for item in self.probes if item.kind is not ProbeKind.READINESS)
+        is_healthy = all(item.ok for item in self.probes if item.kind is ProbeKind.READINESS)
+        return tuple(item for item in self.probes if is_healthy or item is not polls)
 
     def send_due_probes(self, now: float) -> list[RunProbe]:
         """Return the instructions for the probes that are due, and mark those probes as sent."""
@@ -348,7 +355,7 @@ class ContainerRecord:
             ended = ended._replace(reason=RESTARTED_BY_OPERATION)
         self.out_of_memory = self.interrupted = self.restart_announced = self.disrupted = False
         self.ended_before, self.ended = self.ended, ended
-        self.probes = ()
+        self.probes, self.listener_state = (), None
         self.started = self.in_hook = False
         self.stopping = None
         self.resize = None

@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import NamedTuple, TypeAlias
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.listening_ports import PodListeners
 from holdfast.api.objects.probe_failures import FIRST_REQUEST_LABEL
 
 
@@ -23,6 +24,7 @@ class ProbeKind(StrEnum):
     LIVENESS = "Liveness"
     STARTUP = "Startup"
     FIRST_REQUEST = "FirstRequest"
+    LISTENING = "Listening"
 
     @property
     def label(self) -> str:
@@ -32,7 +34,7 @@ class ProbeKind(StrEnum):
     @property
     def decides_readiness(self) -> bool:
         """Whether a failure only makes the container unready, instead of stopping it."""
-        return self is ProbeKind.READINESS or self is ProbeKind.FIRST_REQUEST
+        return self is not ProbeKind.LIVENESS and self is not ProbeKind.STARTUP
 
 
 class LifecycleHook(StrEnum):
@@ -257,6 +259,15 @@ class ProbeFinished(NamedTuple):
     """The status with which a first request was answered."""
 
 
+class ListenersRead(NamedTuple):
+    """RunProbe of the kind LISTENING finished."""
+
+    container: str
+    id: str
+    listeners: PodListeners | None
+    """None if they could not be read."""
+
+
 class HookFinished(NamedTuple):
     """RunHook finished. `why` is the error, or "" on success."""
 
@@ -338,6 +349,7 @@ Event: TypeAlias = (
     | RestartRequested
     | StopFailed
     | ProbeFinished
+    | ListenersRead
     | HookFinished
     | PodEvicted
     | HostShuttingDown

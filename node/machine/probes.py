@@ -15,6 +15,7 @@ import math
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import probe_failures
 from holdfast.api.objects.first_request import FirstRequest
+from holdfast.api.objects.listening_ports import PodListeners, PortWait, PortWaitKind
 from holdfast.node.machine.events import ProbeKind
 
 _EAGER_FIRST_S = 0.1
@@ -25,6 +26,8 @@ _FIRST_REQUEST_PERIOD_S, _FIRST_REQUEST_PAUSE_S = 1, 0.2
 """The least time between the starts of two attempts, and between one's end and the next."""
 _FIRST_REQUEST_EVENT_S = 10.0
 """How often the same failure of a first request is reported."""
+_WAITING_POLL_S, _OBSERVING_POLL_S = (0.1, 1.0), (1.0, 60.0)
+"""The least and the most time between two reads of a pod's sockets. It grows with the pod's age."""
 
 
 class ProbeState:
@@ -156,3 +159,50 @@ class FirstRequestState(ProbeState):
 
     def _names_cause(self, message: str) -> bool:
         return super()._names_cause(message) or not probe_failures.is_connection_refused(message)
+
+
+class ListenerState(ProbeState):
+    """The state of the polls for a pod's listening sockets, which go on while its container runs.
+
+    `ok` says that the pod does not wait for a port, or no longer does. `listeners` is the result of
+    the last poll, or None before the first.
+    """
+
+    __slots__ = ("_since", "listeners", "wait")
+
+    def __init__(self, wait: PortWait | None, started_at: float) -> None:
+        super().__init__(ProbeKind.LISTENING, core.Probe(), started_at, ready=wait is None)
+        self.wait, self._since = wait, started_at
+        self.listeners: PodListeners | None = None
+        self._schedule(started_at)
+
+    @property
+    def follows_health_check(self) -> bool:
+        """Whether the next poll comes after the health check has passed, and decides on a wait."""
+        is_initializing = self.wait is not None and self.wait.kind is PortWaitKind.INITIALIZING
+        return is_initializing and self.listeners is None
+
+    @property
+    def obstacle(self) -> str:
+        """What the pod is waiting for, or "". Its health check does not run meanwhile."""
+        if self.wait is None or self.follows_health_check:
+            return ""
+        return self.wait.describe(self.listeners or PodListeners())
+
+    def record_listeners(self, listeners: PodListeners | None, now: float) -> None:
+        """Record the result of a poll, which is None if it has failed."""
+        if self.follows_health_check:
+            self._since = now
+            if listeners is None or not listeners.are_all_local:
+                self.wait = None
+        if listeners is not None:
+            self.listeners = listeners
+        if (wait := self.wait) is not None:
+            is_met = listeners is not None and wait.is_met_by(listeners)
+            self.wait = None if is_met or now >= self._since + wait.limit_s else wait
+        self.in_flight, self.ok = False, self.wait is None
+        self._schedule(now)
+
+    def _schedule(self, now: float) -> None:
+        (least_s, most_s), share = (_OBSERVING_POLL_S, 0.5) if self.ok else (_WAITING_POLL_S, 0.1)
+        self.next_at = now + min(most_s, max(least_s, share * (now - self._since)))

@@ -13,7 +13,7 @@ from functools import lru_cache
 from operator import attrgetter
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import first_request, requests, terminations
+from holdfast.api.objects import first_request, listening_ports, requests, terminations
 from holdfast.api.objects.conditions import BY_NODE, DISRUPTION, NODE_OWNED, condition
 from holdfast.api.objects.readiness import FINISHED
 from holdfast.node.machine import pod_resize
@@ -198,15 +198,44 @@ def _add_conditions(state: PodState, status: core.PodStatus, now: int) -> None:
     if is_finished and state.failure is not None and state.failure.disrupts:
         add(DISRUPTION, True, BY_NODE, state.failure.message)
         owned_types = (*owned_types, DISRUPTION)
-    if code := max((record.first_status for record in state.containers), default=0):
-        add(first_request.ANSWERED, True, f"{first_request.STATUS_PREFIX}{code}")
-        owned_types = (*owned_types, first_request.ANSWERED)
+    owned_types += _add_observations(state, conditions)
     for condition_type, reason, message in pod_resize.conditions(state):
         add(condition_type, True, reason, message)
     status.MergeFromString(conditions.serialized)
     for existing in state.pod.status.conditions[:]:  # A slice is faster to iterate over.
         if existing.type not in owned_types:
             status.conditions.add().CopyFrom(existing)
+
+
+def _add_observations(state: PodState, conditions: _Conditions) -> tuple[str, ...]:
+    """Add the conditions that the kubelet lacks, and return the types of those that were added."""
+    added: tuple[str, ...] = ()
+    if code := max((record.first_status for record in state.containers), default=0):
+        conditions.add(first_request.ANSWERED, True, f"{first_request.STATUS_PREFIX}{code}")
+        added += (first_request.ANSWERED,)
+    if listening := listening_condition(state):
+        conditions.add(listening_ports.LISTENING, *listening)
+        added += (listening_ports.LISTENING,)
+    return added
+
+
+def listening_condition(state: PodState) -> tuple[bool, str, str] | None:
+    """Return the status, reason and message of that condition, or None to leave it as it is.
+
+    A pod that has never listened nor waited does not get it, which saves a write.
+    """
+    polls = state.containers[0].listener_state if state.containers else None
+    if polls is None:
+        return None
+    if polls.obstacle:
+        return False, listening_ports.WAITING, polls.obstacle
+    if polls.listeners is None:
+        return None
+    if ports := polls.listeners.ports:
+        return True, "", listening_ports.format_ports(ports)
+    stored = condition(state.pod.status.conditions, listening_ports.LISTENING)
+    has_condition = stored is not None or listening_ports.LISTENING in state.conditions
+    return (False, "", "") if has_condition else None
 
 
 def _unready_reason(state: PodState) -> str:

@@ -16,8 +16,15 @@ from collections.abc import Callable
 from typing import Any
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import first_request, grace_periods, run_states, terminations
-from holdfast.node.machine import events, pod_resize, restarts, termination
+from holdfast.api.objects import (
+    first_request,
+    grace_periods,
+    listening_ports,
+    owners,
+    run_states,
+    terminations,
+)
+from holdfast.node.machine import events, pod_resize, restarts, status, termination
 from holdfast.node.machine.containers import (
     OUT_OF_MEMORY,
     RESTARTING_ALL,
@@ -27,7 +34,7 @@ from holdfast.node.machine.containers import (
 )
 from holdfast.node.machine.events import LifecycleHook, ProbeKind
 from holdfast.node.machine.instructions import Instruction, RecordPodEvent, RemoveContainer, RunHook
-from holdfast.node.machine.probes import FirstRequestState, ProbeState
+from holdfast.node.machine.probes import FirstRequestState, ListenerState, ProbeState
 from holdfast.node.machine.state import (
     EVICTED,
     DrainState,
@@ -53,7 +60,7 @@ def begin_probes(
     started: bool = False,
     ready: bool = False,
 ) -> None:
-    """Set up the probes of a running container, and the first request that its `pod` asks for.
+    """Set up the probes of a running container, and the further checks that its `pod` asks for.
 
     For a container that the agent adopted after a restart, `started` and `ready` restore its state.
     """
@@ -67,9 +74,24 @@ def begin_probes(
         )
     if spec.HasField("livenessProbe"):
         probe_states.append(ProbeState(ProbeKind.LIVENESS, spec.livenessProbe, started_at))
+    record.listener_state = None if pod is None else _listener_state(record, pod, ready=ready)
+    if record.listener_state is not None:
+        probe_states.append(record.listener_state)
     if pod is not None and not ready and (request := first_request.of_container(pod, record.name)):
         probe_states.append(FirstRequestState(request, started_at))
     record.probes = tuple(probe_states)
+
+
+def _listener_state(record: ContainerRecord, pod: core.Pod, *, ready: bool) -> ListenerState | None:
+    """Return the polls for the sockets of a service's replica, which its first container has."""
+    if not listening_ports.is_observed(pod) or record.name != pod.spec.containers[0].name:
+        return None
+    if (owner := owners.controller_of(pod.metadata)) is None or owner.kind != "ReplicaSet":
+        return None
+    wait = None if ready else listening_ports.wait_of(pod)
+    if wait and wait.kind is listening_ports.PortWaitKind.INITIALIZING and record.attempt:
+        wait = None  # A program that only ever has local sockets would wait at each restart.
+    return ListenerState(wait, record.started_at)
 
 
 def _begin_deletion(state: PodState, grace_s: int) -> None:
@@ -434,6 +456,20 @@ def _probe_finished(state: PodState, event: events.ProbeFinished, now: float, ou
     state.dirty |= probe_state.ok is not was_ok
 
 
+def _listeners_read(state: PodState, event: events.ListenersRead, now: float, _out: Out) -> None:
+    record = state.find(event.container)
+    if record is None or record.id != event.id or (polls := record.listener_state) is None:
+        return
+    if record.stopping is not None:  # It closes its ports, which says nothing about its successor.
+        return
+    before, was_in_doubt = (polls.ok, status.listening_condition(state)), polls.follows_health_check
+    polls.record_listeners(event.listeners, now)
+    if was_in_doubt and not polls.ok:  # The health check must pass against the real server.
+        again = ProbeState(ProbeKind.READINESS, record.spec.readinessProbe, record.started_at)
+        record.probes = tuple(again if each.kind is again.kind else each for each in record.probes)
+    state.dirty |= before != (polls.ok, status.listening_condition(state))
+
+
 def _on_evicted(state: PodState, event: events.PodEvicted, _now: float, out: Out) -> None:
     if state.lifecycle is PodLifecycle.LIVE and state.failure is None:
         state.failure = PodFailure(EVICTED, event.message, event.grace_s, event.pressure)
@@ -524,6 +560,7 @@ TRANSITIONS: dict[type, Callable[[PodState, Any, float, Out], None]] = {
     events.RestartRequested: _restart_requested,
     events.StopFailed: _stop_failed,
     events.ProbeFinished: _probe_finished,
+    events.ListenersRead: _listeners_read,
     events.HookFinished: _hook_finished,
     events.PodEvicted: _on_evicted,
     events.HostShuttingDown: _host_shutting_down,

@@ -1,11 +1,26 @@
-"""Explain a refused probe by the TCP sockets on which its pod listens."""
+"""Read the sockets on which a pod listens, and explain a refused probe by them."""
 
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import probe_failures
+from holdfast.api.objects import listening_ports, probe_failures
+from holdfast.api.objects.listening_ports import PodListeners, PortWaitKind
 from holdfast.node.prober.probes import resolve_port
 from holdfast.runtime.interface import ContainerRuntimeError, Runtime
+
+
+async def read(runtime: Runtime, sandbox_id: str, pod: core.Pod) -> PodListeners | None:
+    """Return a pod's listening sockets, or None if the runtime fails.
+
+    Unix sockets are looked for only if they can decide the pod's wait.
+    """
+    wait = listening_ports.wait_of(pod)
+    try:
+        tcp = tuple(await runtime.listening_sockets(sandbox_id))
+        needs_unix = not tcp and wait is not None and wait.kind is PortWaitKind.INITIALIZING
+        return PodListeners(tcp, needs_unix and await runtime.has_unix_listener(sandbox_id))
+    except ContainerRuntimeError:
+        return None
 
 
 async def explain_failure(

@@ -191,6 +191,9 @@ sections:
       grace-period-seconds: Pod | It replaces the pod's grace period, as `compose stop --timeout` does. With `0`, a deletion kills the containers at once.
       maintenance-services: Application | The services in maintenance, separated by commas, or `*`. Their new Ingresses are in maintenance too.
       stable-addresses: Pod template | It was restarted once, to drop the addresses of pods from before 0.5.0.
+      declared-ports: Deployment | The ports that its Compose service [declares](compose.md#when-a-new-pod-is-ready), or `unchecked`.
+      observed-ports: ReplicaSet | The ports on which its ready pods last listened.
+      awaited-ports: Pod | Why it is not ready before it listens, and on which ports.
       held-since: EndpointSlice | Since when new connections [wait for a replacement](services.md#during-a-replacement), in Unix milliseconds.
       allocated-addresses: Service | The addresses that `stable-address` has allocated.
       described release-failure release-info release-state release-author: An object or release Secret of 0.4.0 | Its description and progress, which the migration to Applications reads.

@@ -22,12 +22,14 @@ from holdfast.api.objects import (
     affinity,
     application_helpers,
     fault_events,
+    listening_ports,
     probe_failures,
     readiness,
     requests,
     terminations,
 )
 from holdfast.api.objects.application_labels import is_application_pod
+from holdfast.api.objects.listening_ports import PortWaitKind
 from holdfast.api.objects.probe_failures import ProbeCause
 from holdfast.api.objects.storage import claims
 from holdfast.api.values import quantity
@@ -96,6 +98,11 @@ _PROBE_HINTS = {
     ProbeCause.HOST_REJECTED: "add the host to those that the application accepts, or name a "
     "health path (`--health-path`, or `health_path` in a Compose file)",
 }
+_PORT_WAIT_HINT = (
+    "a new pod takes over once it listens on an address other than 127.0.0.1. If it is meant to "
+    "use other ports, name them in `expose`. If it needs none, deploy it once with "
+    "`healthcheck: {disable: true}`"
+)
 _FATAL_PROBE_HINT = (
     "check the probe's port, path or command; if the application needs longer to start, give it a "
     "startupProbe that allows for that"
@@ -360,6 +367,12 @@ def _add_container_hints(
         )
     message = "" if status.ready else pod_problems.unready_message(status, context.events(entry))
     hints = [_PROBE_HINTS[cause] for cause in probe_failures.causes_in(message)]
+    if (
+        running
+        and (wait := listening_ports.wait_of(pod))
+        and listening_ports.obstacle(pod, status.name)
+    ):
+        hints = [] if wait.kind is PortWaitKind.INITIALIZING else [_PORT_WAIT_HINT]
     if probe and not (failed and termination.reason == "OOMKilled"):
         hints = hints or [_FATAL_PROBE_HINT]
     elif failed:

@@ -22,6 +22,7 @@ from holdfast.api.objects import (
     eviction,
     first_request,
     grace_periods,
+    listening_ports,
     readiness,
 )
 from holdfast.api.objects.field_errors import FieldErrors
@@ -209,7 +210,8 @@ def _is_agent_condition(condition: Any) -> bool:
     condition_type = condition.type
     if condition_type == conditions.DISRUPTION:
         return bool(condition.reason == conditions.BY_NODE)
-    return condition_type in conditions.NODE_OWNED or condition_type == first_request.ANSWERED
+    optional = first_request.ANSWERED, listening_ports.LISTENING
+    return condition_type in conditions.NODE_OWNED or condition_type in optional
 
 
 STRATEGIES = {"pods": PodStrategy()}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -23,7 +24,6 @@ LOAD = """
 until [ -e /tmp/go ]; do usleep 100000; done
 while :; do timeout 60 wget -qO- http://app:9000 2>&1; usleep 50000; done
 """
-CHECKED = {"healthcheck": {"test": "wget -qO- http://127.0.0.1:9000", "interval": "1s"}}
 
 
 def server(answer: str, address: str = "9000") -> str:
@@ -40,6 +40,9 @@ class Project:
     def holdfast(self, *arguments: str) -> str:
         return self.lab.holdfast("-n", self._namespace, *arguments)
 
+    def why(self) -> str:
+        return self.lab.invoke("-n", self._namespace, "why", "deployment/app").out
+
     def compose(self, *arguments: str) -> str:
         return self.holdfast("compose", "-p", "shop", "-f", str(self._file), *arguments)
 
@@ -50,6 +53,11 @@ class Project:
         }
         self._file.write_text(json.dumps({"services": services, "volumes": {"data": {}}}))
 
+    def failed_deploy(self, script: str, *flags: str, **settings: object) -> str:
+        self.write(script, **settings)
+        arguments = "deploy", "-f", str(self._file), "--name", "shop", *flags
+        return self.lab.refused("-n", self._namespace, *arguments)
+
     def deploy(self, script: str, **settings: object) -> None:
         self.write(script, **settings)
         self.holdfast("deploy", "-f", str(self._file), "--name", "shop")
@@ -57,6 +65,11 @@ class Project:
     def start_load(self) -> None:
         script = "until wget -qO- app:9000; do sleep 1; done; touch /tmp/go"
         self.holdfast("exec", "deployment/visitor", "--", "timeout", "60", "sh", "-c", script)
+        eventually(
+            lambda: self.holdfast("get", "replicasets", "-o", "yaml"),
+            lambda text: re.search(r"observed-ports: .?9000", text),
+            "the record of the port",
+        )
         self.outcomes()
 
     def outcomes(self) -> set[str]:
@@ -78,7 +91,7 @@ def project(one_node: Cluster, tmp_path: Path) -> Iterator[Project]:
 
 
 def test_connections_wait_for_a_service_that_stops_first(project: Project) -> None:
-    settings = {"volumes": ["data:/data"], **CHECKED}
+    settings = {"volumes": ["data:/data"]}
     project.deploy(server("one"), **settings)
     project.start_load()
     project.deploy(server("two"), **settings)
@@ -94,3 +107,29 @@ def test_connections_wait_for_a_service_that_stops_first(project: Project) -> No
     (failure,) = project.outcomes() - {"one", "two"}
     assert "refused" in failure
     assert "held-since" not in project.holdfast("get", "endpointslices", "-o", "yaml")
+
+
+def test_a_new_pod_takes_over_only_when_it_listens(project: Project) -> None:
+    project.deploy(server("one"), expose=[9000, 9001])
+    project.start_load()
+    project.deploy(server("two"), expose=[9000, 9001])
+    assert "exit code 78" in project.failed_deploy("sleep 2; exit 78")
+    local = server("local", "127.0.0.1:9000")
+    printed = project.failed_deploy(local, "--timeout", "15s", expose=[9000])
+    cause = "does not listen on port 9000 as earlier pods did, only on 127.0.0.1:9000"
+    assert cause in printed
+    explained = project.why()
+    assert cause in explained
+    assert "name them in `expose`" in explained
+    assert project.outcomes() == {"one", "two"}
+    project.deploy("sleep 999", expose=[9000], healthcheck={"disable": True})
+    project.deploy("sleep 998", expose=[9000])
+
+
+def test_a_health_check_does_not_count_on_a_temporary_server(project: Project) -> None:
+    temporary = "(httpd -f -p 127.0.0.1:9000 -h /tmp & sleep 5; kill $$!)"
+    check = {"test": "wget -qO- http://127.0.0.1:9000"}
+    script = f"echo temporary >/tmp/index.html; {temporary}; {server('real')}"
+    project.write(script, expose=[9000], healthcheck=check)
+    project.compose("up", "--wait")
+    assert project.compose("exec", "-T", "visitor", "wget", "-qO-", "app:9000").strip() == "real"

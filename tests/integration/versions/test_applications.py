@@ -59,7 +59,7 @@ class DeployedProject:
         web = {"image": image, "env_file": ".env"}
         password = {"PASSWORD": "${DB_PASSWORD}"}
         db = {"image": "db:1", "environment": password, "volumes": ["data:/data"]}
-        services = {"web": usual | web, "db": usual | db}
+        services = {"web": usual | web, "db": usual | db | {"expose": [5432]}}
         project = {"name": "shop", "services": services, "volumes": {"data": {}}}
         (self._folder / "compose.yaml").write_text(json.dumps(project))
         self._git("add", ".")
