@@ -27,7 +27,8 @@ from holdfast.cli import (
     session,
 )
 from holdfast.cli.extensions import CommandTable, ExtensibleCommand
-from holdfast.cli.input import discovery, pflag
+from holdfast.cli.input import pflag
+from holdfast.cli.input.extension_source import ExtensionSource
 from holdfast.cli.output import terminal_guard
 from holdfast.cli.program_table import PROGRAMS
 
@@ -247,7 +248,7 @@ def _print_version(context: click.Context, _option: click.Parameter, is_given: b
     cls=LazyCommandGroup,
     context_settings={
         "help_option_names": ["-h", "--help"],
-        "obj": discovery.ExtensionSource(session.fetch_extensions),
+        "obj": ExtensionSource(session.fetch_extensions),
     },
     no_args_is_help=True,
 )

@@ -24,7 +24,6 @@ import click
 from holdfast.api.bulk.batching import CRD_RESOURCE
 from holdfast.api.errors import ApiError, Reason
 from holdfast.cli import completers
-from holdfast.cli.input import discovery
 from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
 
     from holdfast.api.client import Client, Endpoint
     from holdfast.api.kubeconfig import Config
+    from holdfast.cli.input.discovery import ApiExtensions
 
 _Reply = TypeVar("_Reply", bound="Message")
 _Result = TypeVar("_Result")
@@ -356,14 +356,15 @@ async def show_connecting(client: Client) -> None:
         await client.heard()
 
 
-def fetch_extensions() -> discovery.ApiExtensions:
+def fetch_extensions() -> ApiExtensions:
     """Fetch the CRDs and APIServices of the current command's cluster.
 
     The result is empty if no kubeconfig exists.
     """
     from holdfast.api.objects.rules.apiservices import RESOURCE as API_SERVICES
+    from holdfast.cli.input.discovery import ApiExtensions
 
-    extensions = discovery.ApiExtensions()
+    extensions = ApiExtensions()
 
     async def work(client: Client) -> None:
         for resource, objects in (

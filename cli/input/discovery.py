@@ -7,15 +7,16 @@ the kinds of those that are shipped with Holdfast.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
+from holdfast.cli.input.extension_source import ExtensionSource
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
@@ -30,12 +31,6 @@ class ApiExtensions:
     services: list[Any] = field(default_factory=list)
     are_definitions_hidden: bool = False
     """Whether the user may not list CRDs, as with the roles `view`, `edit` and `admin`."""
-
-
-class ExtensionSource(NamedTuple):
-    """The source of a cluster's extensions. The root command carries it as its context object."""
-
-    fetch: Callable[[], ApiExtensions]
 
 
 def _fetch_extensions() -> ApiExtensions:
