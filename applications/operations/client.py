@@ -22,16 +22,13 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationSpec,
     ApplicationValues,
 )
-from holdfast.api.bulk import lookups
 from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.features.gateway import exposure, gateway
 from holdfast.api.objects.application_labels import application_in, holds_variables
-from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.api.release import why_no_deploy
-from holdfast.applications.model import layouts, names, observation, records
+from holdfast.applications.model import layouts, names, observation
 from holdfast.applications.model.kinds import APPLICATIONS, RELEASES
 from holdfast.applications.model.layouts import ApplicationLayout
 from holdfast.applications.model.names import API_VERSIONS, CLAIM, WORKLOADS, ObjectName
@@ -46,6 +43,7 @@ if TYPE_CHECKING:
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
     from holdfast.api.rpc.v1.applications_pb2 import ReleasePlanReply
     from holdfast.applications.model.observation import ObservedApplication
+    from holdfast.applications.model.records import ReleaseBasis
 
 TRANSIENT = (Reason.UNAVAILABLE, Reason.TIMEOUT)
 """The errors of a read while the cluster elects a leader."""
@@ -114,7 +112,7 @@ class ApplicationClient:
 
     def key_of(self, name: ObjectName) -> BulkKey:
         """Return the key of one of its objects."""
-        return BulkKey(records.resource_of(name[0]), self.namespace, name[1])
+        return BulkKey(names.RESOURCES[name[0]], self.namespace, name[1])
 
     async def labelled(self, resource: str) -> list[Any]:
         """Return the objects of a resource that have its labels."""
@@ -124,7 +122,7 @@ class ApplicationClient:
         self, kinds: Collection[str] = API_VERSIONS
     ) -> dict[ObjectName, UnknownObject]:
         """Return its live objects, without those that have only inherited its labels."""
-        listings = await asyncio.gather(*(self.labelled(records.resource_of(k)) for k in kinds))
+        listings = await asyncio.gather(*(self.labelled(names.RESOURCES[k]) for k in kinds))
         found = {
             (kind, message.metadata.name): message
             for kind, listing in zip(kinds, listings, strict=True)
@@ -146,6 +144,8 @@ class ApplicationClient:
 
     async def history(self) -> list[ApplicationRelease]:
         """Return the releases that have a number, oldest first."""
+        from holdfast.applications.model import records
+
         return records.history(await self.releases())
 
     def follow(self) -> AsyncGenerator[list[ApplicationRelease]]:
@@ -154,6 +154,8 @@ class ApplicationClient:
 
     async def running(self) -> ApplicationRelease:
         """Return the release that is in effect. Its status has the spec and the overrides."""
+        from holdfast.applications.model import records
+
         current = None if self.stored is None else records.in_effect(await self.history())
         if current is None:
             await self.check_changeable()
@@ -163,19 +165,27 @@ class ApplicationClient:
 
     async def secrets(self, wanted: Iterable[str]) -> dict[str, Secret]:
         """Return those of some Secrets that exist, by name."""
+        from holdfast.api.bulk import lookups
+
         keys = [BulkKey("secrets", self.namespace, name) for name in dict.fromkeys(wanted)]
         found = await lookups.get_existing(self.client, keys)
         return {key.name: secret for key, secret in found.items()}
 
     async def basis(
         self, request: ApplicationReleaseSpec, history: list[ApplicationRelease]
-    ) -> records.ReleaseBasis:
+    ) -> ReleaseBasis:
         """Return what a request would build on after these releases."""
+        from holdfast.applications.model import records
+
         found = await self.secrets(records.basis_secrets(request, history))
         return await asyncio.to_thread(records.load_basis, request, history, found)
 
     async def observe(self) -> ObservedApplication:
         """Return its surroundings. Of the other objects, it has only the claims and a restore's."""
+        from holdfast.api.features.gateway import exposure, gateway
+        from holdfast.api.objects.storage import claims
+        from holdfast.applications.model import records
+
         own, listed, restore, has_pool, needs_class, policy = await asyncio.gather(
             self.objects(),
             self.client.list(claims.CLAIMS, self.namespace),
@@ -202,6 +212,7 @@ class ApplicationClient:
     ) -> ReleasePlanReply:
         """Return the plan that the leader would make of a request, or raise why it would refuse."""
         from holdfast.api.rpc.v1.applications_pb2 import ReleasePlanReply, ReleasePlanRequest
+        from holdfast.applications.model import records
         from holdfast.applications.model.reports import SERVICE
 
         values = (request.values or ApplicationValues()).SerializeToString()
@@ -250,6 +261,8 @@ class ApplicationClient:
 
     async def submit(self, request: ReleaseRequest, *, dry_run: bool = False) -> ApplicationRelease:
         """Put a release into the application's queue, and return it."""
+        from holdfast.applications.model import records
+
         release = self._release_of(request)
         # The dry run keeps a request that the server rejects from leaving its values behind.
         tried: ApplicationRelease = await self.client.create(RELEASES, release, dry_run=True)
@@ -265,6 +278,8 @@ class ApplicationClient:
 
     async def withdraw(self, name: str) -> bool:
         """Delete a release unless it has begun or ended, and return whether it was deleted."""
+        from holdfast.applications.model import records
+
         with tolerating(Reason.NOT_FOUND, Reason.CONFLICT):
             release = await self.client.get(RELEASES, name, self.namespace)
             if not release.status.number and not records.is_finished(release):
@@ -281,6 +296,8 @@ class ApplicationClient:
         return release
 
     async def _existing(self, wanted: Iterable[ObjectName]) -> dict[ObjectName, UnknownObject]:
+        from holdfast.api.bulk import lookups
+
         keys = {self.key_of(name): name for name in wanted}
         found = await lookups.get_existing(self.client, keys)
         return {keys[key]: message for key, message in found.items()}
@@ -393,7 +410,7 @@ async def _labelled_owners(client: Client, namespace: str) -> set[tuple[str, tup
 
     async def owners(kind: str, selector: str) -> list[ObjectMeta]:
         with tolerating(*(Reason.FORBIDDEN,) * (kind == "Secret")):
-            listed = await client.list(records.resource_of(kind), namespace, labels=selector)
+            listed = await client.list(names.RESOURCES[kind], namespace, labels=selector)
             found = (each.metadata for each in listed.objects)
             return [m for m in found if kind != "Secret" or holds_variables(m.name, m.labels)]
         return []
@@ -416,6 +433,8 @@ async def _policy_of(client: Client, namespace: str) -> NamespacePolicy:
 
 
 async def _has_pool(client: Client) -> bool:
+    from holdfast.api.objects.storage import claims, replicated
+
     with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
         storage_class = await client.get(claims.CLASSES, replicated.CLASS)
         return bool(storage_class.provisioner == replicated.DRIVER)

@@ -17,7 +17,7 @@ from holdfast.applications.commands.projects.project_targets import (
     ProjectPresence,
     ProjectUse,
 )
-from holdfast.applications.model import layouts, names, records, shared_pods
+from holdfast.applications.model import layouts, names, shared_pods
 from holdfast.applications.operations import client as applications
 from holdfast.applications.operations import pod_states
 
@@ -51,9 +51,10 @@ async def is_deployed(project: ApplicationClient) -> bool:
     """Return whether `deploy` has made a project, even if it is down."""
     if project.stored is not None:
         return project.stored.status.deployed
+    if not (deployments := await project.labelled("deployments.apps")):
+        return False
     from holdfast.api.objects import rollouts
 
-    deployments = await project.labelled("deployments.apps")
     return any(rollouts.PROGRESS_DEADLINE in each.metadata.annotations for each in deployments)
 
 
@@ -83,6 +84,6 @@ async def _with_objects(place: ProjectPlace, project: ApplicationClient | None) 
     if project is not None and place.presence is ProjectPresence.ABSENT:
         with tolerating(Reason.FORBIDDEN):
             for kind in (*names.WORKLOADS, names.CLAIM, "Secret"):
-                if await project.labelled(records.resource_of(kind)):
+                if await project.labelled(names.RESOURCES[kind]):
                     return place._replace(presence=ProjectPresence.STARTED)
     return place
