@@ -26,7 +26,7 @@ from holdfast.applications.controller.application_status import OPTION_FIELDS, O
 from holdfast.applications.controller.authorship import CONTROLLER, GENERATION, REPEATS
 from holdfast.applications.controller.migration import admission as migration
 from holdfast.applications.controller.release_writes import with_phase
-from holdfast.applications.model import kinds, names, observation, records
+from holdfast.applications.model import kinds, names, ownership, records
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.control.registry.drafts import RequestContext
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
@@ -153,7 +153,7 @@ class ApplicationStrategy(_LeaderStatusStrategy):
             _check_name(new.metadata.name, "metadata.name", new)
             for other in context.view.list(kinds.APPLICATIONS, new.metadata.namespace):
                 is_namesake = other.key.name != new.metadata.name
-                owners = map(observation.owner_of, (other.message.spec, new.spec))
+                owners = map(ownership.owner_of, (other.message.spec, new.spec))
                 if is_namesake and len({*owners}) == 1:
                     cause = f'the Application "{other.key.name}" has this layout and name'
                     errors.invalid("spec.name", new.spec.name, cause)

@@ -23,7 +23,7 @@ from holdfast.applications.controller.evaluation import ReleaseEvaluator
 from holdfast.applications.controller.execution import Execution, ExecutionMemory
 from holdfast.applications.controller.preparation import Preparation, PreparationMemory
 from holdfast.applications.controller.release_writes import POLL_S
-from holdfast.applications.model import kinds, observation, records
+from holdfast.applications.model import kinds, ownership, records
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.applications.planner.compile_cache import CompileCache
 from holdfast.control.controllers import updates
@@ -91,7 +91,7 @@ class ReleaseController:
     def _application_changed(self, _: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         entry = update.entry
         key = updates.key_of(entry)
-        owner = key.namespace, observation.owner_of(entry.message.spec)
+        owner = key.namespace, ownership.owner_of(entry.message.spec)
         if update.new is None:
             self._applications.pop(owner, None)
         else:
@@ -253,7 +253,7 @@ class ReleaseController:
         self, view: ClusterView, application: Application, releases: Sequence[ApplicationRelease]
     ) -> ApplicationParts:
         namespace = application.metadata.namespace
-        members = sorted(self._members.get((namespace, observation.owner_of(application.spec)), ()))
+        members = sorted(self._members.get((namespace, ownership.owner_of(application.spec)), ()))
         entries = [
             *filter(None, (view.get(resource, namespace, name) for resource, name in members))
         ]

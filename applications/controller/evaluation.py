@@ -31,7 +31,7 @@ from holdfast.applications.controller.crashes import CrashWatch
 from holdfast.applications.controller.examinations import WorkloadExamination
 from holdfast.applications.controller.released_workloads import ReleasedWorkload, is_served
 from holdfast.applications.controller.site_watch import SiteWatch, UnchangedDeployment
-from holdfast.applications.model import descriptions, kinds, observation, records
+from holdfast.applications.model import descriptions, kinds, ownership, records
 from holdfast.applications.model.descriptions import START_S
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.control.features.rollouts import pod_checks
@@ -157,7 +157,7 @@ class ReleaseEvaluator:
         is_rollback = status.phase == ReleasePhase.ROLLING_BACK
         memory = self._releases.get(uid)
         if memory is None or memory.is_rollback != is_rollback:
-            application = release.metadata.namespace, observation.owner_of(status.spec)
+            application = release.metadata.namespace, ownership.owner_of(status.spec)
             crashes = CrashWatch(since, _first_unproven(view, release))
             site = SiteWatch(release.metadata.namespace, status.spec, since)
             services = _services_by_workload(status.spec)

@@ -18,7 +18,7 @@ from holdfast.api.objects.release_marks import RELEASE
 from holdfast.applications.controller import application_status
 from holdfast.applications.controller.authorship import GENERATION
 from holdfast.applications.controller.migration import leftovers
-from holdfast.applications.model import kinds, names, observation, records
+from holdfast.applications.model import kinds, names, ownership, records
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
@@ -52,7 +52,7 @@ def _diagnose_application(
             each
             for kind in (*names.WORKLOADS, "Ingress")
             for each in context.list(records.resource_of(kind), entry.key.namespace)
-            if observation.is_own(application.spec, (kind, each.key.name), each.message)
+            if ownership.is_own(application.spec, (kind, each.key.name), each.message)
         )
     failed = application_status.failed_release(releases)
     if application.status.observedGeneration < application.metadata.generation:
@@ -112,7 +112,7 @@ def _newest_release(context: DiagnosisContext, entry: CacheEntry) -> Application
     if (owner := application_in(entry.labels)) is None:
         return None
     for each in context.cluster.list(kinds.APPLICATIONS, entry.key.namespace):
-        if observation.owner_of(each.message.spec) == owner:
+        if ownership.owner_of(each.message.spec) == owner:
             return next(reversed(records.history(_releases_of(context, *each.key[1:]))), None)
     return None
 

@@ -17,7 +17,7 @@ from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import owners
 from holdfast.applications.controller.authorship import CONTROLLER, Access
-from holdfast.applications.model import kinds, maintenance_marks, objects, observation
+from holdfast.applications.model import kinds, maintenance_marks, objects, ownership
 from holdfast.applications.model.kinds import RELEASE_KIND
 from holdfast.applications.model.service_workloads import has_ended
 from holdfast.control.controllers.reconcile import Decision, WriteAction
@@ -122,7 +122,7 @@ def intent_of(
         return Intent(IntentVerb.CREATE, change.resource, namespace, change.name, message)
     owner = owners.controller_of(entry.message.metadata)
     is_left_over = owner is not None and owner.kind == RELEASE_KIND
-    if not (is_left_over or observation.is_own(spec, change.key, entry.message)):
+    if not (is_left_over or ownership.is_own(spec, change.key, entry.message)):
         if change.after is None:
             return None
         taken = f'{change.resource} "{change.name}" exists, but does not belong to the application'

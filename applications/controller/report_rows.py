@@ -22,9 +22,9 @@ from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.applications.model import (
     descriptions,
     names,
-    observation,
     one_off,
     overrides,
+    ownership,
     records,
     shared_pods,
 )
@@ -208,7 +208,7 @@ def _own_objects(
         if kind != "Service"
         for entry in entries
     )
-    return {key: message for key, message in found if observation.is_own(identity, key, message)}
+    return {key: message for key, message in found if ownership.is_own(identity, key, message)}
 
 
 def _limited(layout: ApplicationLayout, rows: Iterable[_Row]) -> Iterator[_Row]:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.applications.controller import application_status, surroundings
-from holdfast.applications.model import names, observation, records
+from holdfast.applications.model import names, ownership, records
 from holdfast.applications.model.records import ReleasePhase
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ def removable(view: ClusterView, application: Application) -> list[CacheEntry]:
         entry
         for key, entry in surroundings.entries_of(view, application.metadata.namespace).items()
         if key[0] != names.CLAIM and not entry.is_deleting
-        if observation.is_own(application.spec, key, entry.message)
+        if ownership.is_own(application.spec, key, entry.message)
         if key[0] != "Secret" or not key[1].endswith(names.variables_secret(""))
     ]
 

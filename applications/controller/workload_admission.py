@@ -12,7 +12,14 @@ from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.cron_jobs import SCHEDULED_SINCE
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.api.values import times
-from holdfast.applications.model import kinds, objects, observation, records, sole_writers, stops
+from holdfast.applications.model import (
+    kinds,
+    objects,
+    ownership,
+    records,
+    sole_writers,
+    stops,
+)
 from holdfast.control.registry.plugins import AdmissionPlugin, AdmissionRegistry
 
 if TYPE_CHECKING:
@@ -40,7 +47,7 @@ def _check_second_pod(new: Deployment, old: Deployment | None, context: RequestC
     trees = {
         ("Deployment", entry.key.name): objects.tree_of(entry.message)
         for entry in view.list(_DEPLOYMENTS, namespace)
-        if application_in(entry.labels) == observation.owner_of(spec)
+        if application_in(entry.labels) == ownership.owner_of(spec)
     }
     trees[key] = objects.scaled(objects.tree_of(new), 1)
     if message := sole_writers.second_pod_error(spec, key, trees, new.spec.replicas):
@@ -52,7 +59,7 @@ def _release_in_effect(view: RegistryView, workload: Deployment) -> ApplicationR
     if owner is None:
         return None
     for entry in view.list(kinds.APPLICATIONS, namespace):
-        if observation.owner_of(entry.message.spec) == owner:
+        if ownership.owner_of(entry.message.spec) == owner:
             index = f"{namespace}/{entry.key.name}"
             releases = view.by_index(kinds.RELEASES, kinds.APPLICATION_INDEX, index)
             return records.in_effect(records.history(each.message for each in releases))

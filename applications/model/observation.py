@@ -11,10 +11,9 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import release
-from holdfast.api.objects import ownership_labels
-from holdfast.api.objects.application_labels import application_in
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
-from holdfast.applications.model import layouts, names
+from holdfast.applications.model import names
+from holdfast.applications.model.ownership import is_own, variables_key
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
@@ -74,27 +73,3 @@ def observe(
     own = {key: message for key, message in found.items() if is_own(spec, key, message)}
     others = {key: message for key, message in found.items() if key not in own}
     return ObservedApplication(namespace, own, others)
-
-
-def owner_of(spec: ApplicationSpec) -> tuple[str, str]:
-    """Return what `application_in` says about the labels of an application's objects."""
-    return layouts.of(spec).owner
-
-
-def is_own(spec: ApplicationSpec, key: ObjectName, message: ApiObject) -> bool:
-    """Return whether an object is an application's, and has not only inherited its labels.
-
-    Variables that all services share may be in a Secret that was made by hand.
-    """
-    metadata = message.metadata
-    if metadata.ownerReferences or ownership_labels.are_copied(names.RESOURCES[key[0]], metadata):
-        return False
-    if (owner := application_in(metadata.labels)) is None:
-        holder = layouts.of(spec).variables_holder
-        return bool(holder) and key == variables_key(spec, holder)
-    return owner == owner_of(spec)
-
-
-def variables_key(spec: ApplicationSpec, service: str) -> ObjectName:
-    """Return the Secret with a service's variables, which others may share."""
-    return "Secret", layouts.of(spec).variables_secret(service)

@@ -26,9 +26,8 @@ from holdfast.api.bulk.batching import BulkKey
 from holdfast.api.client.events import EventType
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects.application_labels import application_in, holds_variables
-from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.api.release import why_no_deploy
-from holdfast.applications.model import layouts, names, observation
+from holdfast.applications.model import layouts, names, ownership
 from holdfast.applications.model.kinds import APPLICATIONS, RELEASES
 from holdfast.applications.model.layouts import ApplicationLayout
 from holdfast.applications.model.names import API_VERSIONS, CLAIM, WORKLOADS, ObjectName
@@ -41,6 +40,7 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Secret
     from holdfast.api.messages import UnknownObject
     from holdfast.api.meta.v1.meta_pb2 import ObjectMeta
+    from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
     from holdfast.api.rpc.v1.applications_pb2 import ReleasePlanReply
     from holdfast.applications.model.observation import ObservedApplication
     from holdfast.applications.model.records import ReleaseBasis
@@ -128,13 +128,13 @@ class ApplicationClient:
             for kind, listing in zip(kinds, listings, strict=True)
             for message in listing
         }
-        variables = observation.variables_key(self.identity, self.name)
+        variables = ownership.variables_key(self.identity, self.name)
         if self.layout.variables_holder and "Secret" in kinds and variables not in found:
             found |= await self._existing([variables])
         return {
             key: message
             for key, message in found.items()
-            if observation.is_own(self.identity, key, message)
+            if ownership.is_own(self.identity, key, message)
         }
 
     async def releases(self) -> list[ApplicationRelease]:
@@ -184,7 +184,7 @@ class ApplicationClient:
         """Return its surroundings. Of the other objects, it has only the claims and a restore's."""
         from holdfast.api.features.gateway import exposure, gateway
         from holdfast.api.objects.storage import claims
-        from holdfast.applications.model import records
+        from holdfast.applications.model import observation, records
 
         own, listed, restore, has_pool, needs_class, policy = await asyncio.gather(
             self.objects(),
@@ -427,6 +427,8 @@ async def _labelled_owners(client: Client, namespace: str) -> set[tuple[str, tup
 
 
 async def _policy_of(client: Client, namespace: str) -> NamespacePolicy:
+    from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
+
     with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
         return NamespacePolicy.of(await client.get("namespaces", namespace))
     return NamespacePolicy()

@@ -15,7 +15,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationValues,
 )
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.applications.model import observation, overrides, records, stored_variables
+from holdfast.applications.model import overrides, ownership, records, stored_variables
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.applications.model.requests import ReleaseRequest
 from holdfast.system.text import phrases
@@ -139,7 +139,7 @@ def check_settled(releases: Sequence[ApplicationRelease], names: Collection[str]
 async def _secret(application: ApplicationClient) -> Secret | None:
     key = stored_variables.key_of(application.identity)
     secret = (await application.secrets([key[1]])).get(key[1])
-    if secret is not None and not observation.is_own(application.identity, key, secret):
+    if secret is not None and not ownership.is_own(application.identity, key, secret):
         message = f'the Secret "{key[1]}" exists, but does not belong to the application'
         raise ApiError(Reason.BAD_REQUEST, message)
     return secret

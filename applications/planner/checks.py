@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.applications.model import descriptions, objects, renames, stops
 from holdfast.applications.model.names import CLAIM
-from holdfast.applications.model.observation import variables_key
+from holdfast.applications.model.ownership import variables_key
 from holdfast.applications.planner import guards, orphans, replaced_edits
 from holdfast.applications.planner.inputs import running_spec
 from holdfast.applications.planner.policies import HostCheck

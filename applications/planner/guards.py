@@ -21,7 +21,7 @@ from holdfast.applications.model import (
     renames,
     templates,
 )
-from holdfast.applications.model.observation import variables_key
+from holdfast.applications.model.ownership import variables_key
 from holdfast.applications.model.records import ObjectChange, resource_of
 
 if TYPE_CHECKING:

@@ -29,7 +29,7 @@ from holdfast.applications.model import (
     request_errors,
     stored_variables,
 )
-from holdfast.applications.model.observation import variables_key
+from holdfast.applications.model.ownership import variables_key
 from holdfast.applications.model.records import ReleaseRecord, StepPurpose
 from holdfast.applications.planner import (
     checks,

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.applications.model import descriptions, layouts, stored_variables
 from holdfast.applications.model.merge import AllFields
-from holdfast.applications.model.observation import variables_key
+from holdfast.applications.model.ownership import variables_key
 from holdfast.applications.planner import compilation, transitions
 from holdfast.applications.planner.policies import (
     CheckPolicy,

@@ -12,7 +12,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ServiceChange
-from holdfast.applications.model import changes, descriptions, names, objects, observation
+from holdfast.applications.model import (
+    changes,
+    descriptions,
+    names,
+    objects,
+    ownership,
+)
 from holdfast.applications.model.records import (
     ObjectChange,
     ReleaseRecord,
@@ -99,7 +105,7 @@ class _PlannedServices:
         before, after = (_image_of(tree, container) for tree in (former.before, workload.after))
         if before != after:
             result.image = service.image
-        variables = self._get(observation.variables_key(self._spec, name))
+        variables = self._get(ownership.variables_key(self._spec, name))
         _compare_variables(variables, result)
         if before is None and after is not None:
             result.action = ServiceAction.ADDED

@@ -24,7 +24,7 @@ from holdfast.applications.compose import env_files
 from holdfast.applications.compose.errors import located
 from holdfast.applications.compose.loader import STDIN
 from holdfast.applications.compose.variables import decode
-from holdfast.applications.model import observation, overrides
+from holdfast.applications.model import overrides, ownership
 from holdfast.applications.operations import variables
 from holdfast.cli import session
 from holdfast.cli.output import reports
@@ -96,7 +96,7 @@ async def _variables_of(application: ApplicationClient, service: str) -> Mapping
     if (found := (await running_variables.read(application)).get(name)) is not None:
         return found
     # The variables of a service that was removed are kept for its next deploy.
-    key = observation.variables_key(application.identity, name)
+    key = ownership.variables_key(application.identity, name)
     secret = (await application.secrets([key[1]])).get(key[1])
     return {} if secret is None else dict(secret.data)
 

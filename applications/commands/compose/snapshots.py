@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.objects import owners
-from holdfast.applications.model import names, observation
+from holdfast.applications.model import names, ownership
 from holdfast.applications.operations import containers, pod_states, services
 from holdfast.applications.operations.client import follow_list
 from holdfast.system.process.concurrency import in_background, wait_for_event
@@ -101,7 +101,7 @@ class ProjectWatch:
                 key: message
                 for kind in names.WORKLOADS
                 for message in listings[kind]
-                if observation.is_own(
+                if ownership.is_own(
                     application.identity, key := (kind, message.metadata.name), message
                 )
             }

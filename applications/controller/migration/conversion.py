@@ -32,7 +32,7 @@ from holdfast.applications.model import (
     layouts,
     names,
     objects,
-    observation,
+    ownership,
     records,
 )
 from holdfast.applications.model.records import ObjectChange, ReleasePhase, ReleaseRecord
@@ -108,7 +108,7 @@ def find(view: NamespaceReader, namespace: str) -> list[OldApplication]:
         if (label := entry.labels.get(APPLICATION)) and _is_old(entry.message):
             stored.setdefault(label, []).append(entry)
     existing = {
-        observation.owner_of(entry.message.spec): entry.key.name
+        ownership.owner_of(entry.message.spec): entry.key.name
         for entry in view.list(kinds.APPLICATIONS, namespace)
     }
     result, taken = [], {*existing.values()}
@@ -117,10 +117,10 @@ def find(view: NamespaceReader, namespace: str) -> list[OldApplication]:
         name, entries = owner[1] if is_site else projects.name_of(owner[1]), found[owner]
         layout = layouts.site(name) if is_site else layouts.project(name)
         identity = api.ApplicationSpec(name=name, layout=layout.kind)
-        variables = observation.variables_key(identity, name)
+        variables = ownership.variables_key(identity, name)
         if is_site and (secret := view.get("secrets", namespace, variables[1])):
             entries[variables] = secret
-        own = {k: e for k, e in entries.items() if observation.is_own(identity, k, e.message)}
+        own = {k: e for k, e in entries.items() if ownership.is_own(identity, k, e.message)}
         object_name = existing.get(owner) or choose_object_name(layout, taken)
         needs_none = owner in existing or not any(map(_is_evidence, own.values()))
         taken.update(() if needs_none else (object_name,))
