@@ -78,15 +78,15 @@ def test_the_dashboard_does_not_load_the_generator_before_a_form_needs_it() -> N
 
 
 COMMAND_MODULES_MAX = {
-    "get": 51,
-    "describe": 45,
-    "logs": 49,
-    "exec": 47,
-    "cp": 50,
-    "apply": 57,
-    "compose ps": 120,
-    "compose logs": 120,
-    "compose exec": 115,
+    "get": 48,
+    "describe": 42,
+    "logs": 44,
+    "exec": 42,
+    "cp": 45,
+    "apply": 54,
+    "compose ps": 108,
+    "compose logs": 115,
+    "compose exec": 110,
 }
 """How many of Holdfast's modules each everyday command may load before it reads its arguments.
 
