@@ -206,8 +206,13 @@ class WorkloadRunState(NamedTuple):
 
     def merged(self, base: WorkloadRunState, wanted: WorkloadRunState) -> WorkloadRunState:
         """Return this state with the fields that differ from `base` to `wanted`."""
-        sides = zip(self, base, wanted, strict=True)
-        return self._make(own if old == new else new for own, old, new in sides).trimmed()
+        return WorkloadRunState(
+            self.demand if base.demand is wanted.demand else wanted.demand,
+            self.replicas if base.replicas == wanted.replicas else wanted.replicas,
+            self.pods if base.pods is wanted.pods else wanted.pods,
+            self.ending if base.ending is wanted.ending else wanted.ending,
+            self.failure if base.failure == wanted.failure else wanted.failure,
+        ).trimmed()
 
     def failure_at(self, replicas: int) -> ReplicaFailure | None:
         """Return the failure if it holds for a Deployment with this number of replicas."""
