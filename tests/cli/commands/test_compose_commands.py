@@ -13,6 +13,7 @@ from click.shell_completion import BashComplete
 from holdfast.applications.commands.compose.compose import ALTERNATIVES, SUBCOMMANDS
 from holdfast.cli.main import cli
 from tests.cli.commands.editor import EDITOR
+from tests.support import waiting
 from tests.support.hollow_cluster import HollowCluster
 
 PROJECT = """
@@ -173,7 +174,11 @@ def test_restart_replaces_pods_whose_node_runs_no_operation(shop: Shop) -> None:
     shop.out("up -d db")
     names = {pod["metadata"]["name"] for pod in shop.cluster.items("pods")}
     assert shop.progress("restart -t 1 db") == ["db-1 Restarting", "db-1 Started"]
-    assert {pod["metadata"]["name"] for pod in shop.cluster.items("pods")}.isdisjoint(names)
+    # The old pod stays until the new one has its files.
+    waiting.until(
+        lambda: names.isdisjoint(pod["metadata"]["name"] for pod in shop.cluster.items("pods")),
+        "the old pod is deleted",
+    )
 
 
 def test_stopped_dependents_restart_with_a_service(shop: Shop, files: Path) -> None:
