@@ -1,6 +1,6 @@
 """Make the report of an application, from which the commands and the dashboard show what runs.
 
-Pure module: no I/O, clock or randomness.
+It runs in a thread, so it reads only the entries that it is given, and never the cache itself.
 """
 
 from __future__ import annotations
