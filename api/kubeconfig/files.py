@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.kubeconfig import plain_yaml
 
 FILE_BYTES_MAX = 1 << 20
 """The size limit of a kubeconfig file."""
@@ -97,8 +96,7 @@ def parse(path: Path) -> dict[str, Any]:
         raise ApiError(Reason.BAD_REQUEST, f"cannot read {path}: {error.strerror}") from None
     if len(data) > FILE_BYTES_MAX:
         raise ApiError(Reason.TOO_LARGE, f"{path} is too large for a kubeconfig")
-    _check_limits(path, data)
-    tree: object = plain_yaml.load(data) or _load_yaml(path, data)
+    tree = _load_yaml(path, data)
     if not isinstance(tree, dict) or tree.get("kind", "Config") != "Config":
         raise ApiError(Reason.BAD_REQUEST, f"{path} is not a kubeconfig")
     for section, entry_key in SECTIONS.items():
@@ -109,6 +107,7 @@ def parse(path: Path) -> dict[str, Any]:
 def _load_yaml(path: Path, data: bytes) -> Any:
     import yaml
 
+    _check_limits(path, data)
     try:
         return yaml.load(data, Loader=yaml.CSafeLoader) or {}
     except (UnicodeDecodeError, yaml.reader.ReaderError):
