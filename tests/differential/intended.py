@@ -169,6 +169,11 @@ DIFFERENCES = (
         lambda m: m.docker == "yes" and not m.service.is_exclusive,
     ),
     ListedDifference(
+        "A first health check does not count while a service that declares a port has only local"
+        " sockets, for up to a minute.",
+        "It would [pass against a database's temporary server](#when-a-new-pod-is-ready).",
+    ),
+    ListedDifference(
         "Further replicas of a running service do not wait for its dependencies.",
         "These were met when its first replica started.",
         "starts after .*",
