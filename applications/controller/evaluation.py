@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from operator import countOf
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -170,11 +171,20 @@ class ReleaseEvaluator:
 
 
 def _first_unproven(view: ClusterView, release: ApplicationRelease) -> int:
-    """Return the store's revision at which the first release after the fallback was requested."""
+    """Return the store's revision at which the first release after the fallback was requested.
+
+    A rollback that has ended before the next request has left only the fallback's pods.
+    """
     key = f"{release.metadata.namespace}/{release.spec.application}"
     releases = view.by_index(kinds.RELEASES, kinds.APPLICATION_INDEX, key)
-    later = (each for each in releases if each.message.status.number > release.status.fallback)
-    return min((each.created for each in later), default=0)
+    later = [each for each in releases if each.message.status.number > release.status.fallback]
+    later.sort(key=lambda each: each.message.status.number)
+    first = later[:1]
+    for earlier, following in pairwise(later):
+        has_failed = earlier.message.status.phase == ReleasePhase.FAILED
+        if has_failed and earlier.revision < following.created:
+            first = [following]
+    return first[0].created if first else 0
 
 
 def _services_by_workload(spec: ApplicationSpec) -> dict[ObjectName, list[ApplicationService]]:
