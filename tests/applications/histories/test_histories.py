@@ -11,12 +11,12 @@ from tests.applications.histories.mutants import MUTANTS, PACKAGE, ROOT
 
 
 @pytest.mark.timeout(180)
-@pytest.mark.parametrize("seeds", ["0..99", "100..199"])
+@pytest.mark.parametrize("seeds", ["0..49", "50..99", "100..149", "150..199"])
 def test_generated_histories_agree_with_the_model(seeds: str) -> None:
     command = [sys.executable, "-m", PACKAGE, "--seeds", seeds, "--workers", "1"]
     result = subprocess.run(command, cwd=ROOT, check=False, text=True, capture_output=True)
     assert result.returncode == 0, result.stdout + result.stderr
-    assert "100 of 100 seeds pass" in result.stdout
+    assert "50 of 50 seeds pass" in result.stdout
 
 
 @pytest.mark.parametrize(
