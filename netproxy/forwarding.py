@@ -64,7 +64,7 @@ class ConnectionHold(StrEnum):
     """Whether new TCP connections to a port wait while its service is being replaced.
 
     They do if their SYN is neither translated nor rejected. A dropped packet leaves no conntrack
-    entry, so each retransmission meets the rules anew.
+    entry, so the rules are evaluated again for each retransmission.
     """
 
     OFF = "off"

@@ -268,7 +268,7 @@ def _encoded(
 
 
 def _decoded(annotations: Mapping[str, str], old: StateFields) -> StateFields:
-    """Return the stored fields. Old keys win, because only an old client adds them to the new."""
+    """Return the stored fields. Writing `RUN_STATE` removes the old keys, so those are newer."""
     try:
         fields = json.loads(text) if (text := annotations.get(RUN_STATE)) else None
     except (ValueError, RecursionError):

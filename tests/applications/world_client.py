@@ -40,7 +40,7 @@ class WorldClient:
     """It has no watches, so an operation must not wait. The controllers run only when settled."""
 
     def __init__(self, world: World, caller: Identity = ADMIN) -> None:
-        """`caller` is who asks for reports."""
+        """Create a client whose requests for reports are authorized as `caller`."""
         self._world, self._caller = world, caller
 
     async def unary(self, path: str, request: Any, _read: Any, **_options: Any) -> Any:
