@@ -3,7 +3,7 @@
 The executor calls this before it starts a container. A container's requests are carried out once
 for each sandbox, as an init container would be, before the first container that mounts one of those
 volumes. A container that restarts therefore finds a volume as it has left it (I13).
-`volumedata.fills` has the steps on the volume.
+`volumedata.fills` and `volumedata.assets` have the steps on the volume.
 """
 
 from __future__ import annotations
@@ -13,29 +13,30 @@ import contextlib
 import errno
 import os
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakValueDictionary
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.pods import runtime_options, volume_fills
-from holdfast.api.objects.pods.volume_fills import SEEDED_PATH, VolumeFill
+from holdfast.api.objects.pods.volume_fills import ASSETS_KEPT, SEEDED_PATH, AssetSource, VolumeFill
 from holdfast.api.values.names import image_on_node
 from holdfast.node.images import image_volumes
 from holdfast.node.machine import events
 from holdfast.node.machine.state import PodLifecycle
 from holdfast.node.specs import options, security
 from holdfast.node.specs.environment import ContainerConfigError
-from holdfast.node.volumedata import fills, inodes, tree_copies
+from holdfast.node.volumedata import assets, fills, image_folders, inodes, tree_copies
 from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumemanager import mounter
 from holdfast.node.volumes import account_files, subpaths
 from holdfast.node.volumes.files import VolumeError
 from holdfast.runtime.interface import ContainerRuntimeError, RuntimeErrorCode
 from holdfast.system.process import concurrency
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.node.dependencies import NodeDependencies
@@ -54,6 +55,7 @@ DIRECTORY = "filled"
 """In a pod's directory, it has a file for each container with the sandbox that was served."""
 _VIEW = "fill.source"
 """The name of the mounted image among the pod's image volumes. No volume can have it."""
+_Result = TypeVar("_Result")
 
 
 class _ImageUnavailableError(Exception):
@@ -149,6 +151,8 @@ class _PodFill:
                     return
                 if fill.seed:
                     await self._seed(container, fill.seed, mount.name, volume)
+                elif fill.assets:
+                    await self._update_assets(fill.path, fill.assets, volume)
                 elif fill.owner:
                     await run_to_end(partial(fills.give_if_new, self.copier, volume, *fill.owner))
                 elif await run_to_end(partial(fills.needs_fill, volume)):
@@ -167,14 +171,42 @@ class _PodFill:
             owner = await self._user_of(container)
         if owner is None and not await run_to_end(partial(fills.needs_seed, volume)):
             return
-        source = next(
-            each.volumeSource.image for each in self._pod.spec.volumes if each.name == seed
-        )
-        holder = core.Container(
-            name=seed, image=source.reference, imagePullPolicy=source.pullPolicy
-        )
+        holder = self._holder_of(seed)
         async with self._view(await self._pull(holder), holder.image) as root:
             await self._when_free(partial(_seed, self.copier, root, volume, owner), volume)
+
+    async def _update_assets(self, path: str, source: AssetSource, volume: int) -> None:
+        kept = [await self._earlier_files(image, path) for image in source.kept]
+        unknown = () if await run_to_end(partial(assets.has_record, volume)) else source.older
+        older = [await self._earlier_files(image, path) or {} for image in unknown]
+        holder = self._holder_of(source.volume)
+        async with self._view(await self._pull(holder), holder.image) as root:
+            work = partial(assets.update, self.copier, root, path, volume, kept=kept, older=older)
+            taken = await self._when_free(work, volume)
+        if taken:
+            listed = phrases.join_first([ascii(name)[1:-1] for name in taken], 5)
+            message = f"{path} keeps what a program has written in place of the image's {listed}"
+            self._report("Warning", ASSETS_KEPT, message)
+
+    async def _earlier_files(self, name: str, path: str) -> image_folders.FolderListing | None:
+        """Return what an image has at a path, or None unless it is here and the pod may use it."""
+        holder = core.Container(name=_VIEW, image=name, imagePullPolicy="Never")
+        try:
+            async with self._view(await self._pull(holder), name) as root, self._copies:
+                work = partial(image_folders.read, root, path, self.copier.check)
+                with inodes.ignoring(errno.EFBIG):
+                    return await run_to_end(work, self.copier.stop.set)
+        except _ImageUnavailableError:
+            pass
+        return None
+
+    def _holder_of(self, volume: str) -> core.Container:
+        """Return a container that has the image of one of the pod's image volumes."""
+        volumes = self._pod.spec.volumes
+        source = next(each.volumeSource.image for each in volumes if each.name == volume)
+        return core.Container(
+            name=volume, image=source.reference, imagePullPolicy=source.pullPolicy
+        )
 
     async def _user_of(self, container: core.Container) -> tuple[int, int] | None:
         """Return the user and group as whom a container starts, or None if that is root."""
@@ -186,7 +218,7 @@ class _PodFill:
             found = (await run_to_end(partial(account_files.read, root))).find(user)
         return (found.uid, found.gid) if found and found.uid else None
 
-    async def _when_free(self, work: Callable[[], None], volume: int) -> None:
+    async def _when_free(self, work: Callable[[], _Result], volume: int) -> _Result:
         """Run `work` in a thread, and repeat it for as long as another pod holds the volume."""
         progress, since = None, 0.0
         while not self.copier.stop.is_set():
@@ -241,7 +273,7 @@ class _PodFill:
 
 def _fill(copier: tree_copies.TreeCopier, root: Path, path: str, volume: int) -> None:
     if fills.needs_fill(volume):
-        with _image_directory(root, path) as source:
+        with image_folders.opened(root, path) as source:
             fills.fill(copier, source, volume)
 
 
@@ -253,19 +285,6 @@ def _seed(
             fills.seed(copier, source, volume)
         if owner:
             fills.give_seeded(copier, source, volume, *owner)
-
-
-@contextlib.contextmanager
-def _image_directory(root: Path, path: str) -> Iterator[int | None]:
-    """Provide the directory that a container of the image would see at a path, or None."""
-    with contextlib.ExitStack() as stack:
-        handle = None
-        try:
-            handle = stack.enter_context(subpaths.opened(root, path, make=False, is_root=True))
-        except OSError as error:
-            if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
-                raise
-        yield handle if handle is not None and tree_copies.is_directory(handle) else None
 
 
 def _read(record: Path) -> str:

@@ -63,12 +63,12 @@ def fill(copier: TreeCopier, source: int | None, volume: int) -> None:
     """
     if source is None and not _has_fill_state(volume):
         return
-    with _locked(volume) as is_script_marker:
+    with locked(volume) as is_script_marker:
         is_torn = is_script_marker or exists(ABANDONED, volume)
         if not _is_ready(volume):
             if source is None or not (is_torn or _is_empty(volume)):
                 return
-            with _new_stage(volume) as stage:
+            with new_stage(volume) as stage:
                 copier.copy(source, stage, _DRAFT)
                 os.rename(_DRAFT, _READY, src_dir_fd=stage, dst_dir_fd=stage)
                 tree_copies.sync(stage)
@@ -111,16 +111,16 @@ def needs_seed(volume: int) -> bool:
 
 def seed(copier: TreeCopier, source: int, volume: int) -> None:
     """Copy a file or directory to `SEEDED_PATH`, in one step. Raises VolumeBusyError."""
-    with _locked(volume):
+    with locked(volume):
         if not exists(SEEDED_PATH, volume):
-            with _new_stage(volume) as stage:
+            with new_stage(volume) as stage:
                 copier.copy(source, stage, _DRAFT)
                 tree_copies.rename_new(_DRAFT, stage, SEEDED_PATH, volume)
 
 
 def give_seeded(copier: TreeCopier, source: int, volume: int, uid: int, gid: int) -> None:
     """Give the files of a seed to their first writer. Raises VolumeBusyError."""
-    with _locked(volume):
+    with locked(volume):
         if not exists(OWNED, volume):
             with inodes.opened(Path(SEEDED_PATH), parent=volume) as files:
                 copier.give(source, files, uid, gid)
@@ -128,7 +128,7 @@ def give_seeded(copier: TreeCopier, source: int, volume: int, uid: int, gid: int
 
 
 @contextlib.contextmanager
-def _locked(volume: int) -> Iterator[bool]:
+def locked(volume: int) -> Iterator[bool]:
     """Hold the lock, and provide whether its file is a script's. Raises VolumeBusyError.
 
     Afterwards, a copy that is not ready is removed. So is the marker, unless work is left.
@@ -184,7 +184,8 @@ def _unlink_marker(volume: int) -> None:
 
 
 @contextlib.contextmanager
-def _new_stage(volume: int) -> Iterator[int]:
+def new_stage(volume: int) -> Iterator[int]:
+    """Provide an empty directory that only root can read. It needs the lock, and ends with it."""
     _remove_tree(STAGE, volume)
     os.mkdir(STAGE, 0o700, dir_fd=volume)
     with opened_directory(STAGE, volume) as stage:

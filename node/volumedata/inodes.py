@@ -41,7 +41,7 @@ def path_of(handle: int) -> Path:
 def attribute_names(handle: int) -> list[bytes]:
     """Return the names of a file's extended attributes."""
     names = []
-    with _ignoring(errno.ENOTSUP):
+    with ignoring(errno.ENOTSUP):
         names = os.listxattr(path_of(handle))
     return [os.fsencode(name) for name in names if not name.startswith(_HIDDEN_ATTRIBUTES)]
 
@@ -53,7 +53,7 @@ def read_metadata(handle: int) -> FileMetadata:
     metadata.atime.seconds, metadata.atime.nanos = divmod(status.st_atime_ns, _NS_PER_S)
     metadata.mtime.seconds, metadata.mtime.nanos = divmod(status.st_mtime_ns, _NS_PER_S)
     for name in attribute_names(handle):
-        with _ignoring(errno.ENODATA):  # It has just been removed.
+        with ignoring(errno.ENODATA):  # It has just been removed.
             metadata.attributes.add(name=name, value=os.getxattr(path_of(handle), name))
     return metadata
 
@@ -67,7 +67,7 @@ def write_metadata(handle: int, metadata: FileMetadata) -> None:
         if name.startswith(_REMOVABLE_ATTRIBUTES):
             os.removexattr(path, name)
     for attribute in metadata.attributes:
-        with _ignoring(errno.ENOTSUP):  # A backup can be restored to any kind of file system.
+        with ignoring(errno.ENOTSUP):  # A backup can be restored to any kind of file system.
             os.setxattr(path, attribute.name, attribute.value)
     if not stat.S_ISLNK(os.fstat(handle).st_mode):
         path.chmod(stat.S_IMODE(metadata.mode))
@@ -85,9 +85,10 @@ def keeping_times(directory: Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _ignoring(error_number: int) -> Iterator[None]:
+def ignoring(*error_numbers: int) -> Iterator[None]:
+    """End the block quietly at an OSError with one of these numbers."""
     try:
         yield
     except OSError as error:
-        if error.errno != error_number:
+        if error.errno not in error_numbers:
             raise

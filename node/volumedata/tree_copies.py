@@ -16,7 +16,7 @@ import errno
 import os
 import stat
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
 
@@ -52,6 +52,18 @@ class TreeCopier:
         if self._entries > FSYNCS_MAX:
             directories.flush(inodes.path_of(stage))
 
+    def copy_each(self, sources: Iterable[int], stage: int) -> None:
+        """Make a durable copy of each handle in `stage`, named by its position from 0.
+
+        A directory's copy is empty, and hard links become files of their own.
+        """
+        self._entries, self._is_fuse = 0, directories.is_fuse(inodes.path_of(stage))
+        with _within_quotas():
+            for index, source in enumerate(sources):
+                self._copy_entry(source, stage, str(index), None, 0)
+        if self._entries > FSYNCS_MAX:
+            directories.flush(inodes.path_of(stage))
+
     def set_owner(self, handle: int, uid: int, gid: int) -> None:
         """Give a file to a user and a group, which must exist in the pod's user namespace."""
         if self._has_own_users and max(uid, gid) >= USERNS_LENGTH:
@@ -66,7 +78,7 @@ class TreeCopier:
 
     def give(self, source: int, target: int, uid: int, gid: int, depth: int = 0) -> None:
         """Set the owner of the handle `target`, and of those files below it that `source` has."""
-        self._check(depth)
+        self.check(depth)
         self.set_owner(target, uid, gid)
         if is_directory(source) and is_directory(target):
             for name in names_in(source):
@@ -82,7 +94,7 @@ class TreeCopier:
 
         Any other entry of that name stays, unless `replace` is set.
         """
-        self._check(depth)
+        self.check(depth)
         if rename_new(name, source, name, target):
             return
         with (
@@ -98,20 +110,23 @@ class TreeCopier:
             elif replace and not (is_directory(new) or is_directory(old)):
                 os.rename(name, name, src_dir_fd=source, dst_dir_fd=target)
 
-    def _copy_entry(self, source: int, parent: int, name: str, links: int, depth: int) -> None:
-        self._check(depth)
+    def _copy_entry(
+        self, source: int, parent: int, name: str, links: int | None, depth: int
+    ) -> None:
+        """Without the directory `links`, this copies nothing but the entry itself."""
+        self.check(depth)
         self._entries += 1
         status = os.fstat(source)
         is_linked = status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode)
         # A name in `links` leads to the first copy without a path that a pod could redirect.
         link = f"{status.st_dev}-{status.st_ino}"
-        if is_linked and exists(link, links):
+        if is_linked and links is not None and exists(link, links):
             os.link(link, name, src_dir_fd=links, dst_dir_fd=parent, follow_symlinks=False)
             return
         if stat.S_ISDIR(status.st_mode):
             os.mkdir(name, 0o700, dir_fd=parent)
             with opened_directory(name, parent) as copy:
-                for child in names_in(source):
+                for child in names_in(source) if links is not None else ():
                     with inodes.opened(Path(child), parent=source) as handle:
                         self._copy_entry(handle, copy, child, links, depth + 1)
                 self._finish(copy, status)
@@ -120,11 +135,11 @@ class TreeCopier:
                 inodes.opened(inodes.path_of(source), os.O_RDONLY) as original,
                 inodes.opened(Path(name), os.O_RDWR | os.O_CREAT | os.O_EXCL, parent) as copy,
             ):
-                file_copies.update(original, copy, status.st_size, lambda _: self._check(depth))
+                file_copies.update(original, copy, status.st_size, lambda _: self.check(depth))
                 self._finish(copy, status)
         elif not self._copy_special(source, status, parent, name):
             return
-        if is_linked:
+        if is_linked and links is not None:
             os.link(name, link, src_dir_fd=parent, dst_dir_fd=links, follow_symlinks=False)
 
     def _copy_special(self, source: int, status: os.stat_result, parent: int, name: str) -> bool:
@@ -148,7 +163,8 @@ class TreeCopier:
         self.set_access(copy, status)
         os.utime(inodes.path_of(copy), ns=(status.st_atime_ns, status.st_mtime_ns))
 
-    def _check(self, depth: int) -> None:
+    def check(self, depth: int = 0) -> None:
+        """Raise OSError if the work is to end, or has gone too deep."""
         if self.stop.is_set():
             raise OSError(errno.ECANCELED, os.strerror(errno.ECANCELED))
         if depth > DEPTH_MAX:

@@ -4,19 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
+import os
+import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
+from functools import partial
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 import orjson
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
+from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledFolder, PulledImage
 from holdfast.api.values import names
 from holdfast.node.images import image_volumes
 from holdfast.node.machine import events
+from holdfast.node.volumedata import image_folders
+from holdfast.node.volumedata.threads import run_to_end
 from holdfast.node.volumes import account_files
+from holdfast.node.volumes.files import VolumeError
 from holdfast.runtime.interface import ContainerRuntimeError
 from holdfast.system.files import accounts
 
@@ -25,9 +33,12 @@ if TYPE_CHECKING:
     from holdfast.node.images.puller import ImagePuller
 
 DIRECTORY = "image-inspection"
-"""Where an image is mounted, in the agent's directory, while its users are read."""
+"""Where an image is mounted, in the agent's directory, while its files are read."""
 RESULT_BYTES_MAX = 32 << 10
 """The limit on what an image declares, which every release of it stores."""
+_PLACEHOLDERS = (".gitignore", ".gitkeep", ".keep", ".empty", ".placeholder", ".DS_Store")
+"""The files that only keep a directory in Git, or got there by accident."""
+_WEB_SUFFIXES = (".css", ".js", ".mjs", ".html", ".htm", ".wasm")
 _COUNT_MAX = 2**31 - 1
 _EXPOSE = re.compile(r"(?:.*#\(nop\) +)?EXPOSE (.*)")
 _PORT = re.compile("[1-9][0-9]{0,4}")
@@ -70,17 +81,27 @@ class ImageInspector:
                 database = await self._read_accounts(status.id)
                 is_own = not request.numeric_user
                 describe_user(result, database, user, is_requested=request.own_user, is_own=is_own)
+        if request.folders:
+            with contextlib.suppress(ContainerRuntimeError):
+                async with self._view(status.id) as root:
+                    work = partial(describe_folders, root, request.folders, config)
+                    result.folders.extend(await run_to_end(work))
         return result
 
     async def _read_accounts(self, image_id: str) -> accounts.UserDatabase:
         """Return an image's /etc/passwd and /etc/group."""
+        async with self._view(image_id) as root:
+            return await asyncio.to_thread(account_files.read, root)
+
+    @contextlib.asynccontextmanager
+    async def _view(self, image_id: str) -> AsyncIterator[Path]:
         root = self._directory / "volumes" / image_volumes.FOLDER / "root"
         async with self._mounting:
             # A killed agent may have left another image there.
             await image_volumes.release(self._runtime, self._owner, self._directory)
             try:
                 await image_volumes.view(self._runtime, image_id, self._owner, root)
-                return await asyncio.to_thread(account_files.read, root)
+                yield root
             finally:
                 await image_volumes.release(self._runtime, self._owner, self._directory)
 
@@ -111,6 +132,35 @@ def describe(config: bytes) -> PulledImage:
         message = f"the image's ports, volumes and health check exceed {RESULT_BYTES_MAX} bytes"
         raise ApiError(Reason.TOO_LARGE, message)
     return result
+
+
+def describe_folders(root: Path, paths: Iterable[str], config: bytes) -> list[PulledFolder]:
+    """Summarize some directories of the image whose files are at `root`. This blocks."""
+    working = PurePosixPath(
+        str((orjson.loads(config).get("config") or {}).get("WorkingDir") or "/")
+    )
+    folders = []
+    for path in paths:
+        try:
+            listing = image_folders.read(root, path)
+        except (OSError, ValueError, VolumeError):  # A path with a null byte raises ValueError.
+            continue
+        files = {
+            name: entry.content
+            for name, entry in listing.items()
+            if entry.content != image_folders.DIRECTORY
+            if posixpath.basename(name) not in _PLACEHOLDERS
+        }
+        text = "".join(f"{name}\0{content}\0" for name, content in files.items())
+        folders.append(
+            PulledFolder(
+                path=path,
+                digest=hashlib.sha256(os.fsencode(text)).hexdigest()[:32] if files else "",
+                has_web_files=any(name.endswith(_WEB_SUFFIXES) for name in files),
+                has_program=bool(files) and working.is_relative_to(path),
+            )
+        )
+    return folders
 
 
 def describe_user(
