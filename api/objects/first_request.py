@@ -4,7 +4,8 @@ Servers such as gunicorn open their port before they load the application, so a 
 early. The value is CONTAINER=URL, as in `web=https://shop.example.com:8000/`. The node agent sends
 the request as plain HTTP to the pod's own address and the URL's port. The URL's host and scheme
 only become headers, and the host is never resolved (promise I15). The pod's condition `ANSWERED`
-then has the status of the answer.
+then has the status of the answer. With `+tls` after the scheme, the request is sent over TLS, with
+the host as the server name.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -31,7 +32,7 @@ CHARACTERS_MAX = 1024
 _WILDCARD_LABEL = "www"
 """What stands for the asterisk of a wildcard host, which no application accepts in a request."""
 _VALUE = re.compile(
-    r"(?P<container>[a-z0-9-]+)=(?P<scheme>https?)://"
+    r"(?P<container>[a-z0-9-]+)=(?P<scheme>https?)(?P<tls>\+tls)?://"
     r"(?P<host>[A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]):(?P<port>[0-9]{1,5})"
     r"(?P<path>/[!\"$-~]*)?"
 )
@@ -53,13 +54,21 @@ class FirstRequest(NamedTuple):
     """The container's port."""
     path: str
     """It starts with a slash, and may have a query."""
+    uses_tls: bool = False
+    """Whether the container's port speaks TLS."""
 
 
-def annotation(container: str, host: str, port: int, *, is_https: bool) -> str:
+def example_host(host: str) -> str:
+    """Return a host, or for a wildcard a name that it covers."""
+    return _WILDCARD_LABEL + host[1:] if host.startswith("*.") else host
+
+
+def annotation(
+    container: str, host: str, port: int, *, is_https: bool, uses_tls: bool = False
+) -> str:
     """Return the value that requests `/` of a site. `port` is the container's port."""
-    if host.startswith("*."):
-        host = _WILDCARD_LABEL + host[1:]
-    return f"{container}={'https' if is_https else 'http'}://{host_port(host, port)}/"
+    scheme = ("https" if is_https else "http") + "+tls" * uses_tls
+    return f"{container}={scheme}://{host_port(example_host(host), port)}/"
 
 
 def parse(text: str) -> FirstRequest | None:
@@ -68,7 +77,7 @@ def parse(text: str) -> FirstRequest | None:
     if match is None or names.port(port := int(match["port"])):
         return None
     container, scheme, host, path = match.group("container", "scheme", "host", "path")
-    return FirstRequest(container, scheme, host, port, path or "/")
+    return FirstRequest(container, scheme, host, port, path or "/", bool(match["tls"]))
 
 
 def of_container(pod: core.Pod, container: str) -> FirstRequest | None:

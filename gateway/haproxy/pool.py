@@ -94,6 +94,8 @@ def pool_server(
     options = _SERVER_OPTIONS.get(reference.protocol, "")
     if reference.HasField("tls"):
         options = trust.server_options(reference.tls) + _ALPN.get(reference.protocol, "")
+    elif reference.server_name:
+        options += trust.name_option(reference.server_name)
     if endpoint.from_bridge:
         for source in map(ipaddress.ip_address, bridge_addresses):
             if source.version == address.version:

@@ -73,15 +73,19 @@ def has_other_names(tls: BackendTls) -> bool:
     return bool(tls.uris) or any(name != tls.hostname for name in tls.dns_names)
 
 
+def name_option(server_name: str) -> str:
+    """Return the option with which a server is sent a name in the handshake. Raises ValueError."""
+    if names.subdomain(server_name):
+        raise ValueError(f"{server_name!r} is not a server name")
+    return f" sni str({server_name})"
+
+
 def server_options(tls: BackendTls) -> str:
     """Return the options of a backend's servers. Raises ValueError."""
-    name_error = names.subdomain(tls.hostname)
-    if name_error:
-        raise ValueError(f"{tls.hostname!r} is not a server name")
     # backend_names.py needs the chain, which a resumed session lacks.
     mode = "none no-ssl-reuse" if has_other_names(tls) else "required"
     files = "".join(file.option for file in _backend_files(tls))
-    return f" ssl sni str({tls.hostname}) verify {mode}{files}"
+    return f" ssl{name_option(tls.hostname)} verify {mode}{files}"
 
 
 def _file(keyword: str, content: bytes) -> TrustFile:

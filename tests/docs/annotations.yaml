@@ -14,6 +14,8 @@ sections:
       backup: Claim, Namespace | `false` leaves a claim's data out of [backups](../guides/backup.md), or declares that a namespace needs none. On `kube-system`, it covers the cluster.
       canary-steps: Workload | A [canary's](../guides/rollouts.md) shares of the requests and their durations, such as `5%:30s, 25%:manual`.
       certificate-issuer: Ingress, Gateway | The issuer of its [certificates](../guides/certificates.md).
+      challenge-service: Ingress | The Service whose port 80 gets the [HTTP-01 challenges](ingress.md#backends-with-their-own-https) that are not the gateway's own.
+      send-server-name: Ingress | `true` sends the host to [HTTPS backends](ingress.md#backends-with-their-own-https) in the TLS handshake.
       colocate-with: Claim | The claims whose volumes must be [on the same node](../guides/compose.md).
       compression: Ingress, HTTPRoute | `true` [compresses](ingress.md#compression) text responses.
       maintenance: Ingress, HTTPRoute | `true` answers requests with 503 and the [maintenance page](../guides/gateway.md#maintenance).

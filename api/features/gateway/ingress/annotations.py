@@ -41,6 +41,8 @@ _OWN_ANNOTATIONS = (
     gateway.COMPRESSION_ANNOTATION,
     gateway.MAINTENANCE_ANNOTATION,
     gateway.MAINTENANCE_ALLOW_ANNOTATION,
+    gateway.SERVER_NAME_ANNOTATION,
+    gateway.CHALLENGE_ANNOTATION,
 )
 _FOUND = 302
 _TIMEOUT_DEFAULT_S = 60
@@ -95,6 +97,8 @@ class IngressOptions:
     use_regex: bool = False
     protocol: routing.BackendReference.Protocol.ValueType | None = None
     passthrough: bool = False
+    sends_server_name: bool = False
+    challenge_service: str = ""
     auth_secret: AuthSecret | None = None
     auth_url: values.AuthUrl | None = None
     canary: CanaryPolicy | None = None
@@ -436,6 +440,8 @@ def _read_proxying(reader: _Reader, options: IngressOptions) -> None:
     if options.passthrough and protocol != "GRPCS":
         protocol = "HTTPS"
     options.protocol = _PROTOCOLS[protocol] if protocol else None
+    options.sends_server_name = bool(reader.read(gateway.SERVER_NAME_ANNOTATION, values.boolean))
+    options.challenge_service = reader.read(gateway.CHALLENGE_ANNOTATION, values.service) or ""
 
 
 def _read_rate_limit(reader: _Reader, rule: routing.RouteRule) -> None:

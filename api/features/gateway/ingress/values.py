@@ -165,6 +165,13 @@ def namespace(value: str) -> str:
     return value
 
 
+def service(value: str) -> str:
+    """Parse the name of a Service."""
+    if names.service(value):
+        raise AnnotationValueError("must be the name of a Service")
+    return value
+
+
 @sized_cache(PATTERNS_CACHED_MAX)
 def regular_expression(value: str) -> str:
     """Parse a regular expression in RE2's syntax."""

@@ -35,6 +35,8 @@ def backend_key(reference: BackendReference) -> str:
     if reference.HasField("tls"):
         tls = reference.tls.SerializeToString(deterministic=True)
         key += "/" + hashlib.blake2b(tls, digest_size=16).hexdigest()
+    elif reference.server_name:
+        key += f"/{reference.server_name}"
     return key
 
 

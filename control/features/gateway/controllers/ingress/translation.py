@@ -1,7 +1,8 @@
 """Translates one Ingress into routing items, and lists its problems.
 
 An Ingress has one route for each host that it may use, and a TLS host for each certificate that it
-provides. A canary has no items: the Ingress that has the same path includes its backend.
+provides. A canary has no items: the Ingress that has the same path includes its backend. If a
+Service answers HTTP-01 challenges, each host has a second route for them.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -9,6 +10,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.ingress import claims
@@ -17,6 +19,8 @@ from holdfast.api.features.gateway.ingress.claims import ClaimType, IngressClaim
 from holdfast.api.features.gateway.ingress.problems import IngressProblem, IngressReason
 from holdfast.api.features.gateway.ingress.values import AnnotationValueError
 from holdfast.api.messages import copy_of
+from holdfast.api.networking.v1.networking_pb2 import IngressBackend
+from holdfast.api.objects import first_request
 from holdfast.api.rpc.v1 import gateways_pb2 as routing
 from holdfast.control.features.gateway.controllers import certificates
 from holdfast.control.features.gateway.controllers.ingress import (
@@ -82,6 +86,7 @@ class _Translator:
         else:
             for host, paths in paths_by_host.items():
                 self._add_route(host, self._rules(host, paths))
+                self._add_challenge_route(host)
             for alias, host in claims.www_aliases(self._ingress, self._options).items():
                 if alias not in refused:
                     self._add_www_redirect(alias, host)
@@ -101,16 +106,51 @@ class _Translator:
         self._items.append(routing.RoutingItem(key=key))
         return self._items[-1]
 
-    def _add_route(self, host: str, rules: list[routing.RouteRule]) -> None:
+    def _add_route(
+        self,
+        host: str,
+        rules: list[routing.RouteRule],
+        kind: str = "route",
+        ports: Sequence[int] = frontends.PORTS,
+    ) -> None:
         if not rules:
             return
-        route = self._new_item("route", host).route
+        route = self._new_item(kind, host).route
         route.owner.CopyFrom(self._owner)
-        for port in frontends.PORTS:
+        for port in ports:
             route.attachments.add(listener=frontends.listener_key(port), hostnames=[host])
         route.rules.extend(rules)
         route.header_bytes = self._options.header_bytes
         route.fallback = not self._ingress.spec.rules
+
+    def _add_challenge_route(self, host: str) -> None:
+        """Send the challenges that arrive without TLS to the annotated Service, without TLS.
+
+        Those that arrive with TLS are ordinary requests, because that Service may redirect them.
+        """
+        if not (self._options.challenge_service and host):
+            return
+        rule, backend = self._template(host), IngressBackend()
+        if rule.status:
+            return
+        for field in ("redirect_to_https", "redirect", "rewrite", "maintenance", "affinity"):
+            rule.ClearField(field)
+        backend.service.name = self._options.challenge_service
+        backend.service.port.number = frontends.HTTP_PORT
+        path = IngressPath(host, "Prefix", matches.ACME_PREFIX, backend)
+        has_regex = self._inputs.winner(IngressClaim(ClaimType.REGEX, host)) is not None
+        rule.matches.add(
+            path=matches.literal_match(path, host_has_regex=has_regex),
+            precedence=matches.path_precedence(path, self._created, 0),
+        )
+        try:
+            plain = routing.BackendReference.HTTP1
+            reference = resolve_backend(self._inputs, self._namespace, backend, plain)
+        except IngressBackendError as error:
+            self._report(error.reason, f"{error}, so it gets no challenges", host)
+        else:
+            rule.backends.add(reference=reference, weight=1)
+            self._add_route(host, [rule], "challenges", [frontends.HTTP_PORT])
 
     def _rules(self, host: str, paths: list[IngressPath]) -> list[routing.RouteRule]:
         template = self._template(host)
@@ -269,10 +309,18 @@ class _Translator:
             rule.affinity.path = (is_plain and path.path.rstrip("/")) or "/"
         return rule
 
+    def _resolve(
+        self, namespace: str, backend: IngressBackend, host: str
+    ) -> routing.BackendReference:
+        reference = resolve_backend(self._inputs, namespace, backend, self._options.protocol)
+        is_tls = reference.protocol in (reference.HTTPS, reference.H2_TLS)
+        if self._options.sends_server_name and is_tls:
+            reference.server_name = first_request.example_host(host)
+        return reference
+
     def _backend(self, path: IngressPath) -> routing.BackendReference | None:
         try:
-            protocol = self._options.protocol
-            return resolve_backend(self._inputs, self._namespace, path.backend, protocol)
+            return self._resolve(self._namespace, path.backend, path.host)
         except IngressBackendError as error:
             effect = "so the canary is not used" if self._options.canary else FAILS_CLOSED
             self._report(error.reason, f"{error}, {effect}", path.host)
@@ -295,9 +343,7 @@ class _Translator:
             return
         backend = claims.claimed_path(ingress, claim).backend
         try:
-            reference = resolve_backend(
-                self._inputs, canary.namespace, backend, self._options.protocol
-            )
+            reference = self._resolve(canary.namespace, backend, path.host)
         except IngressBackendError:
             return  # the canary's own translation reports it
         primary.weight = options.canary.weight_total - options.canary.weight
@@ -381,7 +427,7 @@ class _Translator:
         tls_host = self._new_tls_host(host)
         path = min(paths, key=lambda path: len(path.path) or 1)
         if (reference := self._backend(path)) is not None:
-            reference.protocol = routing.BackendReference.TCP
+            reference.protocol, reference.server_name = routing.BackendReference.TCP, ""
             tls_host.backends.add(reference=reference, weight=1)
         return True
 

@@ -20,6 +20,7 @@ from tests.support.ingress_world import (
 REGEX = ValueMatch.REGULAR_EXPRESSION
 TLS = [{"hosts": [HOST], "secretName": "cert"}]
 BASIC = {"auth-type": "basic", "auth-secret": "users"}
+CHALLENGES = {"holdfast.dev/challenge-service": "next"}
 
 
 def path_match(rule: RouteRule) -> tuple[int, str]:
@@ -143,6 +144,45 @@ async def test_passthrough(world: IngressWorld) -> None:
     assert world.tls_hosts() == {HOST: "a"}
     await world.apply(ingress("a", nginx=nginx | {"denylist-source-range": "10.0.0.1"}))
     assert (world.tls_hosts(), world.rules("a")[0].status) == ({}, 503)
+
+
+async def test_https_backends_get_the_server_name_on_request(world: IngressWorld) -> None:
+    secure, named = {"backend-protocol": "HTTPS"}, {"holdfast.dev/send-server-name": "true"}
+    for host, nginx, expected in (
+        (HOST, secure, ""),
+        (HOST, named, ""),
+        (HOST, secure | named, HOST),
+        ("*.example", secure | named, "www.example"),
+    ):
+        await world.apply(ingress("a", host=host, nginx=nginx))
+        assert world.rules("a", host)[0].backends[0].reference.server_name == expected
+
+
+@pytest.mark.parametrize(
+    "nginx",
+    [
+        {"backend-protocol": "HTTPS", "holdfast.dev/maintenance": "true"},
+        {"ssl-passthrough": "true"},
+        {"permanent-redirect": "https://other.example$request_uri"},
+    ],
+)
+async def test_plain_challenges_go_to_their_service(world: IngressWorld, nginx: Tree) -> None:
+    await world.apply(ingress("a", tls=TLS, nginx=nginx | CHALLENGES))
+    route = world.routing_items[f"ingress/challenges/default/a/{HOST}"].route
+    assert [each.listener for each in route.attachments] == ["ingress/listener/80"]
+    (rule,) = route.rules
+    assert [field.name for field, _ in rule.ListFields()] == ["matches", "backends"]
+    assert path_match(rule) == (ValueMatch.PREFIX, "/.well-known/acme-challenge")
+    assert weights(rule) == [("next", 1)]
+    assert rule.backends[0].reference.protocol == BackendReference.HTTP1
+
+
+async def test_the_challenge_service_bypasses_no_protection(world: IngressWorld) -> None:
+    key = f"ingress/challenges/default/a/{HOST}"
+    await world.apply(ingress("a", nginx=CHALLENGES | {"allowlist-source-range": "192.0.2.0/24"}))
+    assert world.routing_items[key].route.rules[0].allowed_sources == ["192.0.2.0/24"]
+    await world.apply(ingress("a", nginx=CHALLENGES | BASIC))
+    assert key not in world.routing_items
 
 
 async def test_app_root_and_www_redirect(world: IngressWorld) -> None:
