@@ -25,6 +25,15 @@ _HOST_REJECTED = (
     "the application may not accept this host (as with Django's ALLOWED_HOSTS): allow the host, "
     "or name a health path instead"
 )
+REDIRECT_LOOP = (
+    "it redirects to the same address, so visitors would be redirected forever: if it has a port "
+    "for HTTPS, serve that one (`--port 443`, or `port` in `x-holdfast`), and otherwise make it "
+    "trust the header X-Forwarded-Proto"
+)
+NO_HANDSHAKE = (
+    "the TLS handshake failed: give it a certificate for this host, or if the port speaks plain "
+    "HTTP, add `app_protocol: http` to its entry in `ports`"
+)
 _LISTENERS = re.compile(r"; (it listens (only )?on [^;]{1,250})\Z")
 
 ListeningSocket = tuple[IPv4Address | IPv6Address, int]

@@ -18,6 +18,7 @@ from holdfast.api.objects import (
     conditions,
     configuration,
     dependencies,
+    probe_failures,
     readiness,
     rollouts,
     run_states,
@@ -241,6 +242,11 @@ class WorkloadExamination:
                 since = max(self._since, pod_checks.starting_since(placed[0], self._now))
                 if self._now >= since + deadline_s:
                     failure = pod_checks.describe_late(pod, deadline_s)
+                elif pod_checks.reported_cause(self._view, pod).endswith(
+                    probe_failures.REDIRECT_LOOP
+                ):
+                    # The gateway may already speak to the old pods in the same, wrong way.
+                    failure = f"pod {entry.key.name} cannot serve"
             if failure:
                 return pod_checks.with_cause(failure, pod_checks.reported_cause(self._view, pod))
         return ""

@@ -382,7 +382,7 @@ class InstructionExecutor:
             )
         elif machine.ip or machine.pod.spec.hostNetwork:
             code, message = await first_request.send(probe, ip)
-            ok = bool(code)
+            ok = not message
         else:
             ok, message = None, "the pod has no address"
         if (

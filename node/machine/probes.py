@@ -143,6 +143,7 @@ class FirstRequestState(ProbeState):
         probe = core.Probe(timeoutSeconds=FIRST_ANSWER_S, periodSeconds=_FIRST_REQUEST_PERIOD_S)
         action = probe.handler.httpGet
         action.path, action.port.intVal = request.path, request.port
+        action.scheme = "HTTPS" if request.uses_tls else "HTTP"
         action.httpHeaders.add(name="Host", value=request.host)
         action.httpHeaders.add(name="X-Forwarded-Proto", value=request.scheme)
         super().__init__(ProbeKind.FIRST_REQUEST, probe, started_at)

@@ -1,7 +1,8 @@
 """Make an HTTP GET request as the kubelet's probes and hooks do (Kubernetes' pkg/probe/http).
 
 Redirects are followed while they stay on the same host. Up to 10 KiB of the body is read by
-default, so that the server can finish its response and does not log a broken connection.
+default, so that the server can finish its response and does not log a broken connection. Unlike the
+kubelet, it sends a custom Host as the server name too, without which some servers refuse TLS.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Iterable
 from functools import cache
 from urllib.parse import urljoin, urlsplit
 
+from holdfast.api.values import names
 from holdfast.system.http import client
 from holdfast.system.http.connection import get_header
 
@@ -74,10 +76,7 @@ class ProbeRequest:
     async def _get(self) -> str:
         """Send one request, set `code` and `body`, and return the Location header or ""."""
         headers = request_headers(urlsplit(self.url).netloc, self._custom_headers, self._agent)
-        response = client.get(
-            self.url, headers, insecure_context(), race_addresses=False, connector=self._connector
-        )
-        async with response as (head, connection):
+        async with get(self.url, headers, self._connector) as (head, connection):
             self.code = head.status_code
             self.body.clear()
             if self.code == 101:  # the server has switched to another protocol
@@ -85,6 +84,21 @@ class ProbeRequest:
             while len(self.body) < self._body_bytes_max and (chunk := await connection.read()):
                 self.body += chunk
             return get_header(head, "location")
+
+
+def get(
+    url: str, headers: list[Header], connector: client.Connector | None = None
+) -> client.Exchange:
+    """Send one request with the result of `request_headers`, and verify no certificate."""
+    host = dict(headers)["Host"].partition(":")[0]
+    return client.get(
+        url,
+        headers,
+        insecure_context(),
+        race_addresses=False,
+        connector=connector,
+        server_name="" if names.subdomain(host) else host,
+    )
 
 
 def request_headers(

@@ -46,16 +46,18 @@ def get(
     *,
     race_addresses: bool = True,
     connector: Connector | None = None,
+    server_name: str = "",
 ) -> Exchange:
     """Send a GET request, and yield the response headers and the connection to read the body from.
 
     `headers` must include Host. `tls` is used for https only. If `race_addresses` is false, the
     addresses of a host are tried one after another. Redirects are not followed and there is no
-    time limit. A `connector` opens the connection instead of this module.
+    time limit. A `connector` opens the connection instead of this module. A `server_name`
+    replaces the URL's host in the TLS handshake.
 
     Raises OSError, ValueError and h11.ProtocolError.
     """
-    return _exchange(HttpRequest("GET", url, headers), tls, race_addresses, connector)
+    return _exchange(HttpRequest("GET", url, headers), tls, race_addresses, connector, server_name)
 
 
 def post(url: str, headers: Sequence[Header], body: bytes, tls: ssl.SSLContext) -> Exchange:
@@ -69,6 +71,7 @@ async def _exchange(
     tls: ssl.SSLContext,
     race_addresses: bool,
     connector: Connector | None = None,
+    server_name: str = "",
 ) -> AsyncIterator[tuple[ResponseHead, HttpConnection]]:
     """Send a request whose target is a whole URL."""
     parts = urlsplit(request.target)
@@ -78,7 +81,8 @@ async def _exchange(
     request = request._replace(target=target)
     request.head()  # reject an invalid request before connecting
     tls_if_used = tls if parts.scheme == "https" else None
-    reader, writer = await _connect(*_address(parts), tls_if_used, race_addresses, connector)
+    host, port = _address(parts)
+    reader, writer = await _connect(host, port, tls_if_used, race_addresses, connector, server_name)
     connection = HttpConnection(reader, writer, HEAD_BYTES_MAX)
     try:
         yield await connection.send(request), connection
@@ -92,13 +96,16 @@ async def _connect(
     tls: ssl.SSLContext | None,
     race_addresses: bool,
     connector: Connector | None,
+    server_name: str,
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    shutdown_s = TLS_SHUTDOWN_S if tls else None
+    name, shutdown_s = (server_name or host, TLS_SHUTDOWN_S) if tls else (None, None)
     if not race_addresses and connector is None:
-        return await asyncio.open_connection(host, port, ssl=tls, ssl_shutdown_timeout=shutdown_s)
+        return await asyncio.open_connection(
+            host, port, ssl=tls, server_hostname=name, ssl_shutdown_timeout=shutdown_s
+        )
     sock = await (connector or _race)(host, port)
     return await asyncio.open_connection(
-        sock=sock, ssl=tls, server_hostname=host if tls else None, ssl_shutdown_timeout=shutdown_s
+        sock=sock, ssl=tls, server_hostname=name, ssl_shutdown_timeout=shutdown_s
     )
 
 
