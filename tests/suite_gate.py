@@ -108,6 +108,12 @@ GATE = (
         sample=1,
     ),
     _short(
+        "shapes",
+        3,
+        "6 generated projects, released under load",
+        commands=("python -m tests.shapes --seeds {seed}0..{seed}5",),
+    ),
+    _short(
         "visitors",
         2,
         "a sample of the generated requests beside nginx, and of the real programs",
@@ -243,6 +249,7 @@ PROMISES = {
     "gateway": (6,),
     "deploys": (15,),
     "stacks": (20, 22),
+    "shapes": (6, 20, 22),
     "visitors": (19,),
     "chaos": (1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12),
     "drills": (16, 17),

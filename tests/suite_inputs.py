@@ -15,15 +15,17 @@ ACROSS_FEATURES = ("year", "upgrades", "dashboard")
 """The suites in which features meet each other and the last release."""
 BY_FEATURE = {
     "alerts": "alert-delivery alerts quiet-hour",
-    "applications": "deploys applications stacks release-histories differential compose-e2e",
+    "applications": (
+        "deploys applications stacks shapes release-histories differential compose-e2e"
+    ),
     "backups": "data-protection drills replicated",
     "builtin_objects": "drills conformance",
     "changes": "observability",
     "configuration": "applications deploys stacks",
-    "dependencies": "applications stacks",
+    "dependencies": "applications stacks shapes",
     "enrollment": "lifecycle ansible drills",
     "federation": "federation seeds mcs",
-    "gateway": "gateway visitors deploys chaos gateway-api stacks",
+    "gateway": "gateway visitors deploys chaos gateway-api stacks shapes",
     "images": "deploys applications stacks",
     "log_search": "observability deploys",
     "machines": "lifecycle ansible drills used-machines year-installed",
@@ -33,7 +35,7 @@ BY_FEATURE = {
     "objectives": "applications gateway",
     "operations": "applications data-protection",
     "rewinds": "drills seeds",
-    "rollouts": "applications deploys conformance stacks release-histories",
+    "rollouts": "applications deploys conformance stacks shapes release-histories",
     "rotation": "credentials lifecycle",
     "storagepool": "storage-faults drills replicated external-storage storage-machines",
     "support": "lifecycle",

@@ -367,6 +367,14 @@ SUITES = (
         commands=("python -m tests.differential --seeds 1..300",),
     ),
     LongSuite(
+        "shapes",
+        60,
+        "200 generated projects with proxies, workers and databases, released under load",
+        commands=("python -m tests.shapes --seeds 1..200",),
+        packages=("buildah:buildah",),
+        needs_go=True,
+    ),
+    LongSuite(
         "deploys",
         20,
         "a folder's way to HTTPS, also on the newest containerd, and OCI's tests of the registry",

@@ -29,6 +29,7 @@ from tests.differential.comparison import ScenarioResult
 from tests.differential.engines import ComposeEngine, DockerEngine, HoldfastEngine
 from tests.differential.probes import Facts
 from tests.differential.steps import CommandFailedError
+from tests.support import seed_ranges
 from tests.support.cluster import cluster, node_address
 from tests.support.docker import started_docker
 
@@ -126,16 +127,10 @@ def _run(options: argparse.Namespace) -> int:
     return int(agreed < len(options.seeds))
 
 
-def _seeds(text: str) -> list[int]:
-    ranges = (part.partition("..") for part in text.split(","))
-    seeds = (range(int(first), int(last or first) + 1) for first, _, last in ranges)
-    return [*dict.fromkeys(seed for each in seeds for seed in each)]
-
-
 def main() -> int:
     """Run the command line."""
     parser = argparse.ArgumentParser("python -m tests.differential", description=__doc__)
-    parser.add_argument("--seeds", type=_seeds, default="1..300", help="such as 1..20,35")
+    parser.add_argument("--seeds", type=seed_ranges.parse, default="1..300", help="as in 1..20,35")
     parser.add_argument("--sample", type=int, help="run only this many of the seeds")
     parser.add_argument("--seed", type=int, default=0, help="decides which seeds the sample has")
     parser.add_argument("--jobs", type=int, default=6, help="projects that run at a time")

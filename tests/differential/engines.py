@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
+from holdfast.applications.commands import compose
 from tests.differential.forks import ForkedCommands
 from tests.machines.namespaces import Namespace
 from tests.support.cluster import Cluster
@@ -80,7 +81,7 @@ class HoldfastEngine(ComposeEngine):
 
     def __init__(self, cluster: Cluster, images: Path) -> None:
         super().__init__(cluster.home, cluster.data_dir.parent)
-        self._cluster, self._commands = cluster, ForkedCommands(cluster)
+        self._cluster, self._commands = cluster, ForkedCommands(cluster, compose)
         self._connections: dict[str, Http] = {}
         cluster.holdfast("image", "import", str(images))
 

@@ -14,8 +14,8 @@ import tempfile
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from types import ModuleType
 
-from holdfast.applications.commands import compose
 from holdfast.cli import main
 from tests.machines.namespaces import Namespace
 from tests.support.cluster import Cluster
@@ -25,19 +25,27 @@ from tests.support.command_line import Result
 class ForkedCommands:
     """Runs commands on one cluster, from any thread."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, package: ModuleType) -> None:
+        """`package` has the commands that will be run."""
         self._cluster, self._context = cluster, multiprocessing.get_context("forkserver")
         self._lock = threading.Lock()  # `start` polls all children, and can lose an exit code.
-        modules = pkgutil.walk_packages(compose.__path__, f"{compose.__name__}.")
+        modules = pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
         self._context.set_forkserver_preload([__name__, *(each.name for each in modules)])
 
-    def run(self, arguments: Sequence[str], timeout_s: float) -> Result:
+    def run(
+        self,
+        arguments: Sequence[str],
+        timeout_s: float,
+        cwd: Path = Path(),
+        variables: Mapping[str, str] | None = None,
+    ) -> Result:
         """Run `holdfast`, which may fail, and is killed after the timeout."""
+        environment = {**self._cluster.environment, **(variables or {})}
         with tempfile.TemporaryDirectory(dir=self._cluster.data_dir.parent) as folder:
             outputs = Path(folder, "out"), Path(folder, "err")
             process = self._context.Process(
                 target=_run,
-                args=(self._cluster.home, self._cluster.environment, arguments, outputs),
+                args=(self._cluster.home, cwd, environment, arguments, outputs),
             )
             with self._lock:
                 process.start()
@@ -51,11 +59,16 @@ class ForkedCommands:
 
 
 def _run(
-    home: Namespace, variables: Mapping[str, str], arguments: Sequence[str], outputs: Sequence[Path]
+    home: Namespace,
+    cwd: Path,
+    variables: Mapping[str, str],
+    arguments: Sequence[str],
+    outputs: Sequence[Path],
 ) -> None:
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     for descriptor, path in enumerate(outputs, 1):
         os.dup2(os.open(path, os.O_WRONLY | os.O_CREAT), descriptor)
+    os.chdir(cwd)
     os.environ.update(variables)
     sys.argv = ["holdfast", *arguments]
     with home.entered():
