@@ -37,6 +37,8 @@ CANARY_TRAFFIC = "holdfast.dev/canary-traffic"
 
 ROLLED_BACK = "RolledBack"
 """The condition that is True while the last good revision runs in place of the spec's."""
+OLD_POD_STOPPING = "OldPodStopping"
+"""The reason code of a rollout that waits out the grace period of an old pod."""
 ANALYSIS = "RolloutAnalysis"
 """The condition that is True while a canary step or the rollback window is pending."""
 

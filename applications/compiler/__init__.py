@@ -29,7 +29,7 @@ from holdfast.applications.compiler.context import (
     OutputLimitError,
     PodDraft,
 )
-from holdfast.applications.model import descriptions, names, validation
+from holdfast.applications.model import descriptions, names, roles, validation
 from holdfast.applications.model.facts import CompileFacts as CompileFacts
 from holdfast.applications.model.facts import ExistingClaim as ExistingClaim
 
@@ -71,10 +71,12 @@ def compile_application(description: Description, facts: CompileFacts) -> Compil
 
 
 def checked(description: Description) -> tuple[Description, list[str]]:
-    """Return a description with its defaults, and a sentence for each of its field errors."""
+    """Return a description with its defaults and roles, and a sentence for each field error."""
     spec, causes = copy_of(description.spec), FieldErrors()
     validation.default_spec(spec)
     validation.validate_spec(spec, "spec", causes)
+    if not causes:
+        roles.store(spec)
     return description._replace(spec=spec), [_sentence(spec, c.field, c.message) for c in causes]
 
 

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError
 from holdfast.api.objects.application_helpers import PRE_START
+from holdfast.api.objects.application_labels import PROJECT_GRACE_S
 from holdfast.api.objects.labels import ARCHITECTURE_LABEL
 from holdfast.api.values import names as name_rules
 from holdfast.applications.compiler import shell_lines
@@ -26,7 +27,6 @@ from holdfast.applications.model import descriptions, health_checks, names, temp
 from holdfast.applications.model.one_off import escape
 from holdfast.applications.model.users import has_named_user
 
-GRACE_S = 10
 _LOW_PORTS = "net.ipv4.ip_unprivileged_port_start"
 
 
@@ -153,7 +153,7 @@ def _set_pod_fields(pod: PodDraft) -> None:
     pod.spec.MergeFrom(
         core.PodSpec(
             terminationGracePeriodSeconds=(
-                settings.terminationGracePeriodSeconds if has_grace else GRACE_S
+                settings.terminationGracePeriodSeconds if has_grace else PROJECT_GRACE_S
             ),
             securityContext=settings.securityContext
             if settings.securityContext.ByteSize()
@@ -213,7 +213,9 @@ def _set_commands(pod: PodDraft, words: SecretWords) -> None:
     written = descriptions.command_templates(pod.service)
     if pod.compilation.facts.is_portable:
         written = [[*map(templates.literal, texts)] for texts in expanded]
-    entrypoint, command, check, post_start, pre_stop, hooks, _ = zip(written, expanded, strict=True)
+    entrypoint, command, check, post_start, pre_stop, hooks, *_ = zip(
+        written, expanded, strict=True
+    )
     container.command.extend(words.arguments(*entrypoint))
     if pod.layout.has_processes and not container.command:
         # `ingresses` sets PORT for a service that lacks it.

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.meta.v1.meta_pb2 import LabelSelector
-from holdfast.applications.model import descriptions, layouts, names
+from holdfast.applications.model import descriptions, layouts, names, overlaps
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
@@ -41,8 +41,8 @@ class Compilation:
         self.layout = layouts.of(self.spec)
         self.services = {service.name: service for service in self.spec.services}
         self.volumes = {volume.name: volume for volume in self.spec.volumes}
-        self.sole_writers = set(descriptions.sole_writers(self.spec).values())
-        """The services whose pod is the only lasting writer of a volume."""
+        self.exclusive_volumes = overlaps.exclusive_volumes(self.spec)
+        """By service, the volumes to which no second pod of it may write."""
         headless = (service for service in self.spec.services if service.headless)
         self.headless_aliases = {alias.lower() for each in headless for alias in each.aliases}
         self.object_names = set(map(names.object_name, self.services))

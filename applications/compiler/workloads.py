@@ -39,6 +39,7 @@ from holdfast.applications.model.descriptions import (
     START_FIRST,
     STOP_FIRST,
     DependencyCondition,
+    ReleaseTask,
     ServiceMode,
 )
 
@@ -68,8 +69,12 @@ def compile_workload(pod: PodDraft, guests: Sequence[PodDraft]) -> None:
     if needed := dict.fromkeys(item for each in members for item in _dependencies(each)):
         annotations[DEPENDS_ON] = ", ".join(needed)
     if service.releaseCommand and compilation.facts.is_portable and not compilation.errors:
-        words = descriptions.commands_of(compilation.description, pod.name)[-1]
+        words = descriptions.commands_of(compilation.description, pod.name)[
+            ReleaseTask.COMMAND.position
+        ]
         annotations[names.RELEASE_COMMAND_ANNOTATION] = shlex.join(words)
+    if service.checkCommand and compilation.facts.is_portable:
+        pod.warn("x-holdfast.check", "ignored: only a release runs it")
     deadline_s = _seconds(annotations.get(rollouts.PROGRESS_DEADLINE, ""))
     if isinstance(workload, Deployment) and deadline_s > rollouts.DEFAULT_DEADLINE_S:
         workload.spec.progressDeadlineSeconds = min(math.ceil(deadline_s), 2**31 - 1)
@@ -230,8 +235,9 @@ def _set_strategy(
 ) -> None:
     """Decide whether an old and a new pod run together.
 
-    They share a volume only if the description says so, or if the service has hosts and the volume
-    has several writers anyway. A service without hosts might be a database.
+    They share a volume only if the description says so, or if `overlaps` allows it. In `compose up`
+    a service without hosts never does, as in Docker. The Deployment controller also stops a pod
+    first that listens on no port, unless `maxUnavailable` is 0.
     """
     compilation, stated, is_web = (
         pod.compilation,
@@ -245,17 +251,20 @@ def _set_strategy(
         else:
             pod.warn("ports", "each release has a gap, because two pods cannot share a host port")
     strategy.type = "Recreate"
-    if pod.holds_host_port or order == STOP_FIRST or (pod.is_exclusive and not order):
+    if pod.holds_host_port or order == STOP_FIRST:
+        return
+    may_overlap = bool(stated) or pod.name not in compilation.exclusive_volumes
+    if pod.is_exclusive and not order and not (may_overlap and compilation.facts.rolls_back):
         return
     # That node has the layers of the image, and can mount a volume that only one node may use.
     if is_web and pod.layout.keeps_node:
         scaled = compilation.facts.replicas.get(pod.name, 0)
         prefers_node = descriptions.replicas_of(pod.service) == 1 and scaled <= 1
     else:
-        prefers_node = bool(order) and pod.is_exclusive
+        prefers_node = pod.is_exclusive
     if prefers_node:
         _prefer_previous_node(pod, template.spec.affinity.podAffinity)
-    if stated or pod.name not in compilation.sole_writers:
+    if may_overlap:
         strategy.type = "RollingUpdate"
         if order:
             unavailable = strategy.rollingUpdate.maxUnavailable

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from holdfast.api.applications.v1 import applications_pb2 as api
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
+from holdfast.api.objects.application_labels import SITE_GRACE_S
 from holdfast.applications.compose import (
     binds,
     disclosures,
@@ -42,7 +43,6 @@ from holdfast.applications.model.descriptions import DependencyCondition, Descri
 
 JOB_ATTEMPTS_MAX = 1_000_000
 """The number of retries that stands for Compose's unlimited restarts."""
-SITE_GRACE_S = 30
 _CONDITIONS = {
     "service_started": DependencyCondition.STARTED,
     "service_healthy": DependencyCondition.HEALTHY,
@@ -182,6 +182,7 @@ def _describe_lifetime(service: ServiceReading) -> None:
             schedule=settings.schedule or None,
             timeZone=settings.time_zone or None,
             backup=settings.backup or None,
+            role=settings.role.capitalize() or None,
             mode=ServiceMode.JOB if is_job(project, service.name) else None,
         )
     )

@@ -34,6 +34,9 @@ class ServiceSettings(NamedTuple):
     health_path: str = ""
     release: str = ""
     """The release command, quoted as for a shell."""
+    check: str = ""
+    """The command that runs once the new code is live, quoted likewise."""
+    role: str = ""
     backup: bool = False
     """Whether the namespace is backed up before the release commands run."""
     schedule: str = ""
@@ -72,10 +75,11 @@ def check(project: ComposeProject, name: str, namers: Mapping[str, str], *, is_j
         ("health_path", settings.passthrough, "the gateway passes HTTPS through unopened"),
         ("backup", settings.backup and not settings.release, "it needs a release command"),
         ("time_zone", not settings.schedule, "it needs a schedule"),
-        ("hosts schedule release", is_job, "the service runs to completion"),
+        ("hosts schedule release check", is_job, "the service runs to completion"),
         ("hosts", bool(settings.schedule), "a service with a schedule serves no requests"),
+        ("check", bool(settings.schedule), "a service with a schedule is never live"),
         ("hosts", not is_reachable, "the service has no network of its own"),
-        ("schedule release", not is_alone, "the service shares a pod with another"),
+        ("schedule release check", not is_alone, "the service shares a pod with another"),
         ("hosts", len(settings.hosts) > HOSTS_MAX, f"there are more than {HOSTS_MAX}"),
         ("redirects", len(settings.redirects) > HOSTS_MAX, f"there are more than {HOSTS_MAX}"),
         ("redirects", "*" in "".join(settings.hosts[:1]), "the first host is a wildcard"),

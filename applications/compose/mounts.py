@@ -199,6 +199,8 @@ def _mount_named(service: ServiceReading, mount: Tree) -> None:
             result.readOnly = True
     else:
         _describe_claim(reading, key, volume)
+    if use := declared.get(EXTENSION, {}).get("use"):
+        volume.use = use.capitalize()
     result.volume = reading.add_volume(f'the volume "{declared["name"]}"', volume)
     service.add_mount(result)
 

@@ -236,8 +236,9 @@ def _describe_commands(service: ServiceReading, writer: TemplateWriter) -> None:
         service.refuse("entrypoint", "an empty one needs a command, or the image's would run")
     spec.entrypoint.extend(writer.words(entrypoint))
     spec.command.extend(writer.words(command))
-    release = InterpolatedText.split_words(extension.settings_of(model).release, shlex.split)
-    spec.releaseCommand.extend(writer.words(release))
+    settings = extension.settings_of(model)
+    for words, line in (spec.releaseCommand, settings.release), (spec.checkCommand, settings.check):
+        words.extend(writer.words(InterpolatedText.split_words(line, shlex.split)))
     if unset := service.reading.project.remarks.incomplete_commands.get(service.name):
         service.values.unset["command"] = unset
 

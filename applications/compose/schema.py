@@ -443,12 +443,16 @@ _EXTENSION = _struct(
         "passthrough": _boolean,
         "issuer": _text,
         "health_path": _scalar(_parse_path),
-        "release": _release,
+        **_fields(_release, "release check"),
+        "role": _one_of("code", "data", "other"),
         "backup": _boolean,
         "schedule": _checked(_parse_schedule),
         "time_zone": _checked(_parse_time_zone),
     },
     owner=EXTENSION,
+)
+_VOLUME_EXTENSION = _struct(
+    {"shared": _boolean, "use": _one_of("data", "files", "assets")}, owner=EXTENSION
 )
 _HOOK = _struct(
     {
@@ -583,9 +587,7 @@ _DOCUMENT = _struct(
                 "ipam": _struct({"driver": _text, "config": _list(_anything), "options": _labels}),
             }
         ),
-        "volumes": _resource(
-            {**_DRIVER, EXTENSION: _struct({"shared": _boolean}, owner=EXTENSION)}
-        ),
+        "volumes": _resource({**_DRIVER, EXTENSION: _VOLUME_EXTENSION}),
         "secrets": _resource({**_DRIVER, **_FILE_SOURCE}),
         "configs": _resource({"content": _text, **_FILE_SOURCE}),
     }

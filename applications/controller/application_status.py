@@ -21,7 +21,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions
 from holdfast.applications.controller.authorship import CONTROLLER, GENERATION
-from holdfast.applications.model import descriptions, kinds, names, records
+from holdfast.applications.model import descriptions, kinds, names, records, roles
 from holdfast.applications.model.descriptions import Description
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.applications.planner import transitions
@@ -64,6 +64,9 @@ def without_resolutions(spec: ApplicationSpec) -> ApplicationSpec:
     result = copy_of(spec)
     for service in result.services:
         service.ClearField("resolvedImage")
+        service.ClearField("resolvedRole")
+    for volume in result.volumes:
+        volume.ClearField("resolvedUse")
     return result
 
 
@@ -141,6 +144,7 @@ def status_update(
         readyReplicas=sum(min(d.status.readyReplicas, d.spec.replicas) for d in parts.deployments),
         replicas=sum(each.spec.replicas for each in parts.deployments),
         conditions=old.conditions,
+        roles=roles.decide(current.status.spec).services if current else None,
     )
     reason, message = ("ReleaseRefused", rejection) if rejection else _obstacle(application, parts)
     if not reason and status.readyReplicas < status.replicas:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.objects import readiness
 from holdfast.applications.model import changes, descriptions, layouts, names, objects, records
-from holdfast.applications.model.records import ObjectChange, StepPurpose
+from holdfast.applications.model.records import TASKS, ObjectChange
 from holdfast.applications.model.service_workloads import template_of
 from holdfast.control.cache.indexes import OWNER
 
@@ -90,7 +90,7 @@ def candidate_of(
     temporary = {
         each.key: each
         for step in record.steps
-        if step.purpose is StepPurpose.COMMAND
+        if step.purpose in TASKS
         for each in step.changes
         if each.after is not None and each.key not in written
     }

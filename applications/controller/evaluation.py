@@ -30,10 +30,10 @@ from holdfast.applications.controller import answers, examinations, site_watch
 from holdfast.applications.controller.answers import AnswerHistory
 from holdfast.applications.controller.crashes import CrashWatch
 from holdfast.applications.controller.examinations import WorkloadExamination
-from holdfast.applications.controller.released_workloads import ReleasedWorkload, is_served
+from holdfast.applications.controller.released_workloads import ReleasedWorkload
 from holdfast.applications.controller.site_watch import SiteWatch, UnchangedDeployment
 from holdfast.applications.model import descriptions, kinds, ownership, records
-from holdfast.applications.model.descriptions import START_S
+from holdfast.applications.model.descriptions import START_S, is_served
 from holdfast.applications.model.records import ReleasePhase
 from holdfast.control.features.rollouts import pod_checks
 from holdfast.control.planning.diagnosis.context import GRACE_S

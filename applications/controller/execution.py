@@ -29,6 +29,7 @@ from holdfast.applications.controller import (
     backup_step,
     previous_writers,
     release_writes,
+    stranded_data,
     surroundings,
 )
 from holdfast.applications.controller.authorship import CONTROLLER
@@ -128,7 +129,8 @@ class Execution:
         if self._status.phase == ReleasePhase.ROLLING_BACK:
             if records.is_busy(self._release):
                 return self._roll_back(rejection)
-            return self._await_rollback(history, rejection, is_followed=is_followed)
+            waiting = self._await_rollback(is_followed=is_followed)
+            return self._end_rollback(history, rejection) if waiting is None else waiting
         if rejection:
             return self._fail(rejection)
         try:
@@ -253,7 +255,7 @@ class Execution:
         status = copy_of(self._status)
         status.since.seconds = int(self._now)
         status.ClearField("message")
-        is_owned = step.purpose is StepPurpose.COMMAND
+        is_owned = step.purpose in records.TASKS
         return Decision(deferred=lambda: self._write(batch, entries, status, is_owned=is_owned))
 
     def _write(
@@ -356,10 +358,13 @@ class Execution:
         return max(windows, default=0.0)
 
     def _start_s(self, awaited: Sequence[ObjectName]) -> float:
-        """Return how long the pods of some workloads may take to start, one after the other."""
+        """Return how long the pods of some workloads may take to be replaced, one by one."""
         spec, keys = self._status.spec, {*awaited}
         return sum(
-            max(service.update.startSeconds, descriptions.START_S)
+            (
+                max(service.update.startSeconds, descriptions.START_S)
+                + service.pod.terminationGracePeriodSeconds
+            )
             * descriptions.replicas_of(service)
             for service in spec.services
             if descriptions.workload_of(spec, service) in keys
@@ -454,16 +459,31 @@ class Execution:
         )
         return change._replace(after=objects.scaled(change.after, 0))
 
-    def _await_rollback(
-        self, history: Sequence[ApplicationRelease], rejection: str, *, is_followed: bool
-    ) -> Decision:
+    def _await_rollback(self, *, is_followed: bool) -> Decision | None:
+        """Wait for the earlier pods, and bring back an image whose data they cannot open."""
         awaited = [
             (each.kind, each.name) for each in self._status.steps[-1].objects if each.awaited
         ]
-        if not is_followed and self._now < self._since + ROLLBACK_S:
+        spec, kept = self._status.spec, {*self._status.keptServices}
+        downgraded = {
+            each.name
+            for each in spec.services
+            if each.name in self._memory.keepable - kept
+            if descriptions.workload_of(spec, each) in awaited
+        }
+        stranded = stranded_data.find(self._view, self._release, downgraded)
+        if {*(keeping := rollbacks.kept_services(self._record, kept | stranded))} > kept:
+            status = with_phase(self._status, ReleasePhase.ROLLING_BACK, self._now)
+            status.keptServices[:] = keeping
+            return self._plan_rollback(status)
+        if (downgraded or not is_followed) and self._now < self._since + ROLLBACK_S:
             result = self._evaluate(awaited)
-            if not (result.is_ready or result.failure):
+            is_over = is_followed or result.is_ready or bool(result.failure)
+            if not (is_over and downgraded <= result.ready_services | stranded):
                 return Decision(requeue_at=self._now + POLL_S)
+        return None
+
+    def _end_rollback(self, history: Sequence[ApplicationRelease], rejection: str) -> Decision:
         status = with_phase(self._status, ReleasePhase.FAILED, self._now)
         # If a policy or a quota rejects the rest, the release ends without it.
         if rejection:
@@ -552,10 +572,11 @@ class Execution:
 
 
 def _describe_failure(step: PlannedStep, result: StepResult) -> str:
-    if step.purpose is not StepPurpose.COMMAND:
+    if (task := records.TASKS.get(step.purpose)) is None:
         return result.failure
     cause = result.failure.removeprefix(f"job/{step.awaited[0][1]} failed: ")
-    return f"the release command failed: {cause}"
+    is_other = cause == result.failure and step.purpose is StepPurpose.CHECK
+    return cause if is_other else f"the {task.noun} failed: {cause}"
 
 
 def _lost_overrides(

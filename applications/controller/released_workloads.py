@@ -10,9 +10,11 @@ from enum import IntEnum
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import configuration, readiness, rollouts
+from holdfast.api.objects import configuration, listening_ports, readiness, rollouts
 from holdfast.api.objects.templates import HASH_LABEL
-from holdfast.applications.model import descriptions, overrides
+from holdfast.applications.model import descriptions
+from holdfast.applications.model.descriptions import is_served
+from holdfast.applications.model.roles import ServiceRole
 from holdfast.control.controllers.deployment.revisions import find_new_set
 from holdfast.control.controllers.supervision import effective_workload
 from holdfast.control.planning import workloads
@@ -63,6 +65,19 @@ class ReleasedWorkload(NamedTuple):
         """Whether readiness shows that its programs work, and not only that they have started."""
         containers = self.entry.message.spec.template.spec.containers
         return all(container.HasField("readinessProbe") for container in containers)
+
+    @property
+    def may_warm_up(self) -> bool:
+        """Whether it may be ready before it works. Code is ready only when it listens, if it does.
+
+        A database may listen while it still recovers.
+        """
+        message = self.entry.message
+        is_awaited = listening_ports.is_observed(message.spec.template) and (
+            message.metadata.annotations.get(listening_ports.DECLARED) != listening_ports.NO_WAIT
+        )
+        is_code = all(each.resolvedRole == ServiceRole.CODE for each in self.services)
+        return not (self.is_probed or (is_code and is_awaited))
 
     def ready_at(self) -> float | None:
         """Return since when one of its pods has been ready, or None if none is."""
@@ -124,15 +139,10 @@ def _need(
         return ServiceNeed.DECLARED
     if not descriptions.is_lasting(other):
         return ServiceNeed.LIKELY
-    if overrides.code_of(spec, user) != overrides.code_of(spec, other):
+    if descriptions.code_of(spec, user) != descriptions.code_of(spec, other):
         return ServiceNeed.POSSIBLE if is_served(other) else ServiceNeed.LIKELY
-    is_worker = not (overrides.is_ready_made(spec, other) or is_served(other) or other.ports)
+    is_worker = other.resolvedRole == ServiceRole.CODE and not (is_served(other) or other.ports)
     return ServiceNeed.NONE if is_worker else ServiceNeed.POSSIBLE
-
-
-def is_served(service: ApplicationService) -> bool:
-    """Return whether the gateway sends requests to a service."""
-    return service.HasField("http") or bool(service.routes)
 
 
 def _dependencies(spec: ApplicationSpec, service: ApplicationService) -> set[str]:

@@ -5,7 +5,6 @@ It runs in a thread, so it reads only the entries that it is given, and never th
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
@@ -15,17 +14,17 @@ from google.protobuf.message import Message
 from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.gateway import exposure
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import conditions, readiness, run_states
 from holdfast.api.rpc.v1 import applications_pb2 as wire
-from holdfast.api.values.names import image_repository
 from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.applications.model import (
     descriptions,
     names,
-    one_off,
     overrides,
     ownership,
     records,
+    roles,
     shared_pods,
 )
 from holdfast.applications.model.reports import PodPurpose, ServiceState
@@ -58,7 +57,6 @@ ROWS_BYTES_MAX = 16 << 20
 RUNS_MAX = 20
 COMMAND_MAX = 700
 """The most characters of the command of a run."""
-_DATABASES = re.compile("postgres|postgis|mysql|mariadb|mongo|redis|valkey|clickhouse|timescale")
 
 _Row = TypeVar("_Row", bound=Message)
 
@@ -242,9 +240,13 @@ def _workload_rows(
     with_roles: bool,
 ) -> Iterator[wire.ReportedWorkload]:
     main: set[ObjectName] = set()
+    data: set[str] = set()
     if with_roles and sources.stored is not None:
+        spec = copy_of(sources.stored.spec)
+        for service in spec.services:
+            service.resolvedRole = sources.stored.status.roles.get(service.name, "")
+        data = roles.data_services(spec)
         with tolerating(Reason.BAD_REQUEST, Reason.NOT_FOUND):
-            spec = sources.stored.spec
             main = {descriptions.workload_of(spec, each) for each in overrides.code_services(spec)}
     by_workload = multimaps.grouped(deployed, lambda each: each.key)
     for key in sorted(by_workload):
@@ -260,19 +262,21 @@ def _workload_rows(
             row.is_stopped = kind == "CronJob" and message.spec.suspend
         if with_roles:
             row.is_main, has_hosts = key in main, ("Ingress", workload.name) in live
-            row.role = _role_of(workload, is_main=row.is_main, has_hosts=has_hosts)
+            has_data = not data.isdisjoint(row.services)
+            row.role = _role_of(workload, row, has_hosts=has_hosts, has_data=has_data)
         yield row
 
 
-def _role_of(workload: ApplicationObject, *, is_main: bool, has_hosts: bool) -> str:
+def _role_of(
+    workload: ApplicationObject, row: wire.ReportedWorkload, *, has_hosts: bool, has_data: bool
+) -> str:
     if workload.kind != "Deployment":
         return "Scheduled task" if workload.kind == "CronJob" else "Job"
     if has_hosts or http_port(workload.message):
         return "Web"
-    repository = image_repository(one_off.main_container(workload.message).image)
-    if _DATABASES.match(repository.rpartition("/")[2]):
+    if has_data:
         return "Database"
-    return "Worker" if is_main else "Service"
+    return "Worker" if row.is_main else "Service"
 
 
 def _ingress_row(ingress: UnknownObject) -> wire.ReportedIngress:

@@ -12,7 +12,8 @@ from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.objects import conditions, first_request, rollouts
 from holdfast.applications.controller import answers, released_workloads
 from holdfast.applications.controller.answers import AnswerHistory
-from holdfast.applications.controller.released_workloads import ReleasedWorkload, is_served
+from holdfast.applications.controller.released_workloads import ReleasedWorkload
+from holdfast.applications.model.descriptions import is_served
 from holdfast.control.features.rollouts import pod_checks
 from holdfast.control.planning.diagnosis.context import GRACE_S
 from holdfast.control.planning.diagnosis.pod_states import RECOVERY_S
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from holdfast.control.controllers.reconcile import ClusterView
 
 WARM_UP_S = 30.0
-"""How long after its start a service without a health check may cause errors in others."""
+"""How long after its start a service that `may_warm_up` may cause errors in others."""
 NODE_LOSS_S = 30.0
 """How long after the loss or return of a node errors are put down to that."""
 DOUBT_S_MAX = 300.0
@@ -87,7 +88,7 @@ class SiteWatch:
                 times += [now] if any(map(is_served, workload.services)) else []
             elif not message.status.availableReplicas:
                 times += [now] if self._is_needed(workload.services) else []
-            elif ready_at and not workload.is_probed and self._is_needed(workload.services):
+            elif ready_at and workload.may_warm_up and self._is_needed(workload.services):
                 times.append(ready_at + WARM_UP_S)
         self.calm_at = max(times)
 

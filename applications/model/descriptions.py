@@ -28,6 +28,7 @@ from holdfast.api.applications.v1.applications_pb2 import (
 )
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
+from holdfast.api.objects import application_labels
 from holdfast.api.values.names import label
 from holdfast.applications.model import layouts, names, templates
 from holdfast.applications.model.templates import to_text
@@ -36,8 +37,7 @@ ISSUER, NO_ISSUER = "letsencrypt", "none"
 START_FIRST, STOP_FIRST = "start-first", "stop-first"
 START_S = 300
 """The least time that a release gives a new pod to become ready."""
-WEB = "web"
-"""The process type of the service that has a site's name."""
+WEB = application_labels.WEB_PROCESS
 DEFAULT_NETWORK = "default"
 GUEST_MODE = "service:"
 """The start of the `networkMode` of a guest, which runs in the pod of the service that it names."""
@@ -78,6 +78,23 @@ class VolumeOrigin(StrEnum):
     ANONYMOUS = "Anonymous"
     IMAGE = "Image"
     FOLDER = "Folder"
+
+
+class ReleaseTask(StrEnum):
+    """A command that a release runs in a Job. The value is a part of that Job's name."""
+
+    CHECK = "check"
+    COMMAND = "release"
+
+    @property
+    def noun(self) -> str:
+        """Its name in a sentence."""
+        return "check" if self is ReleaseTask.CHECK else "release command"
+
+    @property
+    def position(self) -> int:
+        """Its index in the results of `command_templates` and `commands_of`."""
+        return -2 if self is ReleaseTask.CHECK else -1
 
 
 class VolumeWriter(NamedTuple):
@@ -159,6 +176,21 @@ def pod_of(service: ApplicationService) -> str:
     return mode.removeprefix(GUEST_MODE) if mode.startswith(GUEST_MODE) else service.name
 
 
+def is_served(service: ApplicationService) -> bool:
+    """Return whether the gateway sends requests to a service."""
+    return service.HasField("http") or bool(service.routes)
+
+
+def code_of(spec: ApplicationSpec, service: ApplicationService) -> str:
+    """Return what the services that run the same code have in common."""
+    return layouts.of(spec).code or service.build.code or service.image
+
+
+def written_volumes(service: ApplicationService) -> set[str]:
+    """Return the volumes that a service mounts for writing."""
+    return {mount.volume for mount in service.mounts if mount.volume and not mount.readOnly}
+
+
 def has_names(service: ApplicationService) -> bool:
     """Return whether a defaulted service has names in the DNS, which come with its network."""
     return bool(service.networks or service.networkMode)
@@ -233,7 +265,7 @@ def variables_of(description: Description, service: str) -> dict[str, bytes]:
 
 
 def command_templates(service: ApplicationService) -> list[list[str]]:
-    """Return the entry point, the command, the health check, the hooks and the release command.
+    """Return the entry point, the command, the health check, the hooks and each `ReleaseTask`.
 
     The templates of all `preStart` hooks, with those of their variables, are one list.
     """
@@ -248,6 +280,7 @@ def command_templates(service: ApplicationService) -> list[list[str]]:
             for hook in service.preStart
             for word in (*hook.entrypoint, *hook.command, *(each.value for each in hook.variables))
         ],
+        [*service.checkCommand],
         [*service.releaseCommand],
     ]
 
@@ -417,6 +450,8 @@ def process_of(description: Description, service: str) -> bytes:
     process = copy_of(service_of(description.spec, service))
     for field in ("replicas", "http", "routes", "releaseCommand", "backup", "update", "variables"):
         process.ClearField(field)
+    for field in ("checkCommand", "role", "resolvedRole"):
+        process.ClearField(field)
     process.ClearField("maxRestarts")  # `up` and `deploy` differ in it.
     own = values_of(description, service)
     values = ServiceValues(
@@ -463,9 +498,9 @@ def _file_keys(service: ApplicationService) -> list[str]:
     return keys + [route.usersKey for route in service.routes if route.usersKey]
 
 
-def command_job(spec: ApplicationSpec, service: str, number: int) -> str:
-    """Return the name of the Job that runs a service's release command in a release."""
-    return names.object_name(container_name(spec, service), "release", str(number))
+def command_job(spec: ApplicationSpec, service: str, task: ReleaseTask, number: int) -> str:
+    """Return the name of the Job that runs a service's release command or check in a release."""
+    return names.object_name(container_name(spec, service), task, str(number))
 
 
 def with_images(description: Description, images: Mapping[str, ResolvedImage]) -> Description:

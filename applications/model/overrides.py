@@ -25,9 +25,18 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import exposure
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.values import names as name_rules
-from holdfast.applications.model import changes, descriptions, edited_hosts, layouts, names, objects
-from holdfast.applications.model.descriptions import Description, ServiceMode
+from holdfast.applications.model import (
+    changes,
+    descriptions,
+    edited_hosts,
+    layouts,
+    names,
+    objects,
+    roles,
+)
+from holdfast.applications.model.descriptions import Description, ServiceMode, code_of
 from holdfast.applications.model.merge import EditConflict
+from holdfast.applications.model.roles import ServiceRole
 
 if TYPE_CHECKING:
     from holdfast.applications.model.observation import ObservedApplication
@@ -45,32 +54,6 @@ def own_values(description: Description, service: str) -> ServiceValues:
     return next(found, None) or description.values.services.add(name=service)
 
 
-def code_of(spec: ApplicationSpec, service: ApplicationService) -> str:
-    """Return what the services that run the same code have in common."""
-    return layouts.of(spec).code or service.build.code or service.image
-
-
-def is_ready_made(spec: ApplicationSpec, service: ApplicationService) -> bool:
-    """Return whether a service runs an image that is not the application's own code."""
-    released = (each for each in spec.services if each.releaseCommand)
-    return not (
-        layouts.of(spec).code
-        or service.HasField("build")
-        or any(each.image == service.image for each in released)
-    )
-
-
-def is_database(spec: ApplicationSpec, service: ApplicationService) -> bool:
-    """Return whether a service is ready-made and has data, which a rollback must not strand."""
-    has_data = descriptions.is_lasting(service) and bool(written_volumes(service))
-    return has_data and is_ready_made(spec, service)
-
-
-def written_volumes(service: ApplicationService) -> set[str]:
-    """Return the volumes that a service mounts for writing."""
-    return {mount.volume for mount in service.mounts if mount.volume and not mount.readOnly}
-
-
 def find_service(spec: ApplicationSpec, name: str = "") -> ApplicationService:
     """Return the service or the process type of that name, or else the main service."""
     if not name:
@@ -82,32 +65,30 @@ def find_service(spec: ApplicationSpec, name: str = "") -> ApplicationService:
 
 
 def code_services(spec: ApplicationSpec, named: Sequence[str] = ()) -> list[ApplicationService]:
-    """Return the named services, or else all that run the application's own code.
+    """Return the named services, or else all that run the application's main program.
 
-    Hosts do not show which code that is, because the service that has them may be a proxy.
+    That is its code. Without any, it is what visitors reach, or the only program that there is.
     """
     if named:
         return [*{each.name: each for each in (find_service(spec, n) for n in named)}.values()]
     lasting = [each for each in spec.services if each.mode != ServiceMode.JOB or each.schedule]
+    role_of = roles.decide(spec).services
+    code = [each for each in lasting if role_of[each.name] is ServiceRole.CODE]
     preferences = (
-        [each for each in lasting if each.releaseCommand],
-        [each for each in lasting if each.HasField("build") and not _is_store(each)],
-        [each for each in lasting if not _is_store(each)],
+        [each for each in code if each.releaseCommand],
+        code,
+        [s for s in lasting if role_of[s.name] is ServiceRole.OTHER or descriptions.is_served(s)],
         lasting,
     )
-    codes = {code_of(spec, each) for each in next(filter(None, preferences), [])}
+    chosen = next(filter(None, preferences), [])
+    codes = {code_of(spec, each) for each in chosen}
     if len(codes) != 1:
         raise _service_error(spec, "there is no single main service")
-    return [each for each in lasting if code_of(spec, each) in codes]
+    return [each for each in code or lasting if code_of(spec, each) in codes]
 
 
 def _rank(service: ApplicationService) -> tuple[bool, ...]:
     return service.HasField("http"), bool(service.releaseCommand), not service.schedule
-
-
-def _is_store(service: ApplicationService) -> bool:
-    """Return whether a service looks like a database: it writes a volume, and has no hosts."""
-    return bool(written_volumes(service)) and not (service.HasField("http") or service.routes)
 
 
 def _service_error(spec: ApplicationSpec, problem: str) -> ApiError:

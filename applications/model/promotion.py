@@ -22,6 +22,7 @@ from holdfast.applications.model import (
 )
 from holdfast.applications.model.descriptions import Description
 from holdfast.applications.model.promoted_files import deployed_files
+from holdfast.applications.model.roles import data_services
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -110,14 +111,12 @@ def _follows(
 ) -> bool:
     """Return whether a service takes the image of its counterpart in the other environment.
 
-    Another version of a ready-made database may convert its files, so nobody guesses that.
+    Another version of a database may convert its files, so nobody guesses that.
     """
     if service.image == other.image or service.HasField("build") or other.HasField("build"):
         return service.HasField("build") == other.HasField("build")
     is_same_program = image_repository(service.image) == image_repository(other.image)
-    return is_same_program and (
-        service.name in upgraded or not overrides.is_database(spec, service)
-    )
+    return is_same_program and (service.name in upgraded or service.name not in data_services(spec))
 
 
 def settled(
@@ -143,15 +142,16 @@ def settled(
         problems += (
             f'{flag}: {sides.name} runs no service "{n}"' for n in named if not before.get(n)
         )
+    had_data, with_data = data_services(running), data_services(result.spec)
     for service in result.spec.services:
         name, old = service.name, before[service.name]
         if old is not None and name in choices.kept:
             _take_image(service, old)
             continue
-        has_data = old is not None and overrides.is_database(running, old)
+        has_data = old is not None and old.name in had_data
         # One that visitors reach is what the user means to promote, so it never stays unasked.
-        is_wanted = service.HasField("http") or bool(service.routes) or name in choices.upgraded
-        may_stay = not is_wanted and (has_data or overrides.is_database(result.spec, service))
+        is_wanted = descriptions.is_served(service) or name in choices.upgraded
+        may_stay = not is_wanted and (has_data or name in with_data)
         if held and name in held:
             text = _describe_held(name, held[name], sides, has_advice=not may_stay)
             (warnings if may_stay else problems).append(text)

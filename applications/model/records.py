@@ -31,7 +31,8 @@ from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import release_marks
-from holdfast.applications.model.descriptions import Description
+from holdfast.applications.model import roles
+from holdfast.applications.model.descriptions import Description, ReleaseTask
 from holdfast.applications.model.names import API_VERSIONS, RESOURCES, ObjectName
 
 if TYPE_CHECKING:
@@ -99,7 +100,16 @@ class StepPurpose(StrEnum):
     STOP = "Stop"
     """The workloads whose volumes the next step gives to others are scaled to 0."""
     ROLLOUT = "Rollout"
-    """All other objects. It is the last step of a release, and of a rollback."""
+    """All other objects. It is the last step of a rollback, and of a release without a check."""
+    CHECK = "Check"
+    """A check's Job. The step also awaits all that the rollout did, so that the watch covers it."""
+
+
+TASKS: Mapping[str, ReleaseTask] = {
+    StepPurpose.COMMAND: ReleaseTask.COMMAND,
+    StepPurpose.CHECK: ReleaseTask.CHECK,
+}
+"""What the steps run whose last object is a Job, and whose objects go with their release."""
 
 
 class RecordedObject(NamedTuple):
@@ -189,7 +199,7 @@ def resource_of(kind: str) -> str:
 def lasting_changes(steps: Iterable[PlannedStep]) -> Iterator[ObjectChange]:
     """Yield the changes that outlast a release, in order."""
     for step in steps:
-        if step.purpose not in (StepPurpose.COMMAND, StepPurpose.BACKUP):
+        if step.purpose not in (*TASKS, StepPurpose.BACKUP):
             yield from step.changes
 
 
@@ -494,6 +504,7 @@ class _Decoder:
         for index in root["values"]:
             values.services.add().MergeFromString(self._bytes(index))
         spec = ApplicationSpec.FromString(self._bytes(root["spec"]))
+        roles.store(spec)  # A record from before format 14 has none.
         overrides = ApplicationOverrides.FromString(self._bytes(root["overrides"]))
         objects = (RecordedObject(self._table[index], name) for index, name in root["objects"])
         return ReleaseRecord(

@@ -5,19 +5,12 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationService,
     ApplicationSpec,
 )
 from holdfast.api.values.names import image_repository
-from holdfast.applications.model import (
-    overrides,
-)
-
-if TYPE_CHECKING:
-    pass
+from holdfast.applications.model.descriptions import code_of, written_volumes
 
 
 def predecessors(previous: ApplicationSpec, spec: ApplicationSpec) -> dict[str, str]:
@@ -52,9 +45,9 @@ def _likeness(
     spec: ApplicationSpec,
     new: ApplicationService,
 ) -> int:
-    same_code = overrides.code_of(previous, old) == overrides.code_of(spec, new)
+    same_code = code_of(previous, old) == code_of(spec, new)
     same_program = same_code or image_repository(old.image) == image_repository(new.image)
-    same_data = bool(overrides.written_volumes(old) & overrides.written_volumes(new))
+    same_data = bool(written_volumes(old) & written_volumes(new))
     same_hosts = bool({*old.http.hosts} & {*new.http.hosts})
     same_command = same_program and old.command == new.command
     return same_program + same_command + same_data + 2 * same_hosts

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.applications.model import descriptions, handovers, layouts, overrides
+from holdfast.applications.model import descriptions, handovers, layouts, roles
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
@@ -34,10 +34,9 @@ def second_pod_error(spec: ApplicationSpec, key: ObjectName, trees: LiveTrees, c
     written, described = handovers.written_volumes(trees[key]), _services_in(spec, key)
     if not written or any(map(_may_share, described)):
         return ""
-    sole = descriptions.sole_writers(spec).values()
+    sole, data = descriptions.sole_writers(spec).values(), roles.data_services(spec)
     is_alone = any(
-        descriptions.pod_of(each) in sole
-        or (overrides.is_database(spec, each) and not each.http.hosts)
+        descriptions.pod_of(each) in sole or (each.name in data and not each.http.hosts)
         for each in described
     )
     if described and not (is_alone or must_not_overlap(spec, key, trees)):

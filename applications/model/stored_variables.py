@@ -22,12 +22,20 @@ from holdfast.api.applications.v1.applications_pb2 import VariableOverride
 from holdfast.api.core.v1.core_pb2 import Secret
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.messages import remove_where
-from holdfast.applications.model import descriptions, layouts, names, objects, overrides, templates
+from holdfast.applications.model import (
+    descriptions,
+    layouts,
+    names,
+    objects,
+    overrides,
+    roles,
+    templates,
+)
 from holdfast.applications.model.descriptions import Description
 from holdfast.applications.model.records import ObjectChange
 from holdfast.applications.model.templates import to_bytes, to_text
 from holdfast.applications.model.value_updates import still_stored
-from holdfast.applications.model.variable_uses import VariableUses, used_names
+from holdfast.applications.model.variable_uses import VariableUses, is_referred, used_names
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
@@ -287,6 +295,19 @@ def check_used(description: Description, named: Collection[str]) -> None:
         overrides.code_services(description.spec)
 
 
+def check_unambiguous(description: Description, named: Collection[str]) -> None:
+    """Ask for a service if one of these variables means different things in different services."""
+    uses = VariableUses(description)
+    for name in sorted(named):
+        if (others := uses.namesakes(name)) and not is_referred(description, name):
+            holders = sorted(each for each in uses.code if name in uses.variables[each])
+            raise ApiError(
+                Reason.BAD_REQUEST,
+                f"{holders[0]} and {others[0]} each have a {name} of their own: give --service"
+                f" with one of {', '.join((*holders, *others))}",
+            )
+
+
 def overruled(description: Description, services: Collection[str]) -> set[str]:
     """Return the variables of some services for which the description has another value."""
     if not description.overrides.variables:
@@ -302,14 +323,13 @@ def overruled(description: Description, services: Collection[str]) -> set[str]:
 
 
 def database_passwords(description: Description) -> set[str]:
-    """Return the secret names that a ready-made service with data uses."""
+    """Return the secret names that a service of the role Data uses."""
     return {
         name
-        for service in description.spec.services
-        if overrides.is_database(description.spec, service)
+        for service in roles.data_services(description.spec)
         for name in (
-            *descriptions.names_used_by(description, service.name),
-            *descriptions.variables_of(description, service.name),
+            *descriptions.names_used_by(description, service),
+            *descriptions.variables_of(description, service),
         )
         if templates.is_private(name)
     }

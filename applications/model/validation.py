@@ -26,6 +26,7 @@ from holdfast.api.values import quantity
 from holdfast.applications.model import descriptions, layouts, templates
 from holdfast.applications.model.descriptions import DependencyCondition, ServiceMode, VolumeOrigin
 from holdfast.applications.model.layouts import PROJECT, SITE
+from holdfast.applications.model.roles import ServiceRole, VolumeUse
 from holdfast.system.structures.sized_caches import sized_cache
 
 SERVICES_MAX = 500
@@ -267,6 +268,7 @@ def _overrides(overrides: api.ApplicationOverrides, path: str, errors: FieldErro
 def _volume(volume: api.ApplicationVolume, path: str, errors: FieldErrors) -> None:
     errors.name(f"{path}.name", volume.name, name_rules.subdomain(volume.name))
     errors.one_of(f"{path}.origin", volume.origin, tuple(VolumeOrigin))
+    _optional(f"{path}.use", volume.use, tuple(VolumeUse), errors)
     if volume.external + volume.HasField("hostPath") + volume.HasField("nfs") > 1:
         errors.forbidden(path, "may have only one of external, hostPath and nfs")
     for item_path, name in _items(f"{path}.colocateWith", volume.colocateWith, errors):
@@ -316,7 +318,7 @@ def _layout(
 
 def _process(service: api.ApplicationService, path: str, errors: FieldErrors) -> None:
     fields: tuple[str, ...] = ("entrypoint", "command", "healthCheck", "lifecycle", "lifecycle")
-    fields += ("preStart", "releaseCommand")
+    fields += ("preStart", "checkCommand", "releaseCommand")
     for field, words in zip(fields, descriptions.command_templates(service), strict=True):
         for word_path, word in _items(f"{path}.{field}", words, errors):
             _parsed(word_path, word, templates.check, errors)
@@ -356,6 +358,9 @@ def _lifetime(service: api.ApplicationService, path: str, errors: FieldErrors) -
         errors.forbidden(f"{path}.backup", "it needs a release command")
     if service.mode == ServiceMode.JOB and (service.releaseCommand or service.schedule):
         errors.forbidden(f"{path}.mode", "a Job can have no release command and no schedule")
+    if service.checkCommand and not descriptions.is_lasting(service):
+        errors.forbidden(f"{path}.checkCommand", "a Job and a scheduled task can have none")
+    _optional(f"{path}.role", service.role, tuple(ServiceRole), errors)
     update, orders = service.update, (descriptions.START_FIRST, descriptions.STOP_FIRST)
     _optional(f"{path}.update.order", update.order, orders, errors)
     errors.not_negative(f"{path}.update.monitorSeconds", update.monitorSeconds)
@@ -561,6 +566,8 @@ def _guest(
         errors.invalid(path, service.networkMode, "that service has no network of its own")
     elif any(not descriptions.is_lasting(each) or each.releaseCommand for each in (service, owner)):
         errors.forbidden(path, "neither may be a Job, or have a schedule or a release command")
+    elif service.checkCommand or owner.checkCommand:
+        errors.forbidden(path, "neither may have a check")
     elif descriptions.replicas_of(service) not in (0, descriptions.replicas_of(owner)):
         errors.forbidden(path, "both services must have the same number of replicas")
 

@@ -68,6 +68,21 @@ class VariableUses:
         filled = {each for each in self.values if self.fills_itself(each, name)}
         return heirs | filled | (set() if only_fills else self.code)
 
+    def namesakes(self, name: str) -> list[str]:
+        """Return the other services that would lose their own meaning of the code's variable.
+
+        They have it from an env file, with another value than the code has from elsewhere.
+        """
+        own = {self.variables[each].get(name) for each in self.code} - {None}
+        if not own or any(self.fills_itself(each, name) for each in self.code):
+            return []
+        return sorted(
+            each
+            for each in self.recipients(name, is_new=True, is_named=True) - self.code
+            if name in self._inherited[each] or name in self.values[each].storedAs
+            if self.variables[each].get(name) not in own
+        )
+
 
 def is_referred(description: Description, name: str) -> bool:
     """Return whether a template of a description refers to a name."""

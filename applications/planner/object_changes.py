@@ -57,7 +57,7 @@ def find(inputs: PlanInputs, described: RecordedObjects) -> WantedChanges:
     return WantedChanges(
         by_key=wanted,
         result={key: tree for key, tree in result.items() if tree is not None},
-        replaced=frozenset(key for key, change in wanted.items() if _replaces_pods(change, wanted)),
+        replaced=frozenset(key for key, change in wanted.items() if replaces_pods(change, wanted)),
         is_empty=is_idle and not any(map(changes.is_material, wanted.values())),
         warnings=warnings,
     )
@@ -128,7 +128,7 @@ def _has_same_description(inputs: PlanInputs) -> bool:
     return descriptions.with_salt(previous.description, salt) == inputs.description
 
 
-def _replaces_pods(change: ObjectChange, wanted: _Changes) -> bool:
+def replaces_pods(change: ObjectChange, wanted: _Changes) -> bool:
     """Return whether a running Deployment gets another template, or other data to read."""
     if change.kind != "Deployment" or not objects.has_pods(change.before):
         return False

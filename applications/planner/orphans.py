@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.applications.model import descriptions, overrides
+from holdfast.applications.model import descriptions
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -50,5 +50,5 @@ def _possessions(services: Iterable[ApplicationService]) -> set[tuple[str, str]]
     for service in services:
         hosts = (*service.http.hosts, *(route.host for route in service.routes))
         found.update(("host", host) for host in hosts)
-        found.update(("volume", name) for name in overrides.written_volumes(service))
+        found.update(("volume", name) for name in descriptions.written_volumes(service))
     return found

@@ -6,7 +6,7 @@ a dry run, it calls `preview`.
 A plan is made in these stages, each of which has a module:
 
 1. `request_kinds` turns the request into a policy, which the later stages read in its place.
-2. `image_volumes` completes the description, and `compilation` returns its objects.
+2. `image_volumes` and `roles` complete the description, and `compilation` returns its objects.
 3. `object_changes` merges those into the live objects.
 4. `fallbacks` finds the state to which a failure returns.
 5. `checks` refuses what would lose data or a host.
@@ -27,6 +27,7 @@ from holdfast.applications.model import (
     objects,
     records,
     request_errors,
+    roles,
     stored_variables,
 )
 from holdfast.applications.model.ownership import variables_key
@@ -129,7 +130,8 @@ def plan(
         policy.requested,
         allows_detach=policy.allows_detach,
     )
-    description, released = description._replace(spec=volumes.spec), released_variables(basis)
+    description = description._replace(spec=roles.with_roles(volumes.spec))
+    released = released_variables(basis)
     if policy.gives_variables_to_code:
         description = stored_variables.given_to_code(description, released)
     warnings = [*volumes.warnings]
@@ -152,7 +154,7 @@ def plan(
         kept=described.kept,
         reused=described.reused,
         staged=described.staged,
-        services=service_changes.summarize(result, basis.previous, release.spec.options),
+        services=service_changes.summarize(result, basis, release.spec.options),
     )
 
 

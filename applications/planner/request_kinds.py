@@ -146,9 +146,10 @@ def compose_up(policy: ReleasePolicy, spec: ApplicationSpec) -> ReleasePolicy:
     """Return a policy that behaves as Docker does.
 
     It starts stopped services, runs finished Jobs again, and leaves a failing service as it is. A
-    release command asks for a watched release nonetheless.
+    release command or a check asks for a watched release nonetheless.
     """
-    has_command = any(each.releaseCommand for each in spec.services if each.name in policy.selected)
+    chosen = (each for each in spec.services if each.name in policy.selected)
+    has_command = any(each.releaseCommand or each.checkCommand for each in chosen)
     services = dict(policy.services)
     for name in policy.selected:
         if services[name].start is StartPolicy.UNLESS_STOPPED:

@@ -16,8 +16,9 @@ from collections.abc import Collection, Container, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects.release_marks import RELEASE
-from holdfast.applications.model import descriptions, objects, overrides
+from holdfast.applications.model import descriptions, objects
 from holdfast.applications.model.records import ObjectChange, PlannedStep, StepPurpose
+from holdfast.applications.model.roles import ServiceRole
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService
@@ -108,7 +109,7 @@ def _may_hold(running: Description, service: ApplicationService, held: Applicati
     if _names(running, service, held):
         return True
     is_needed = _names(running, held, service)
-    is_store = overrides.is_database(running.spec, service) and not service.HasField("http")
+    is_store = service.resolvedRole == ServiceRole.DATA and not service.HasField("http")
     return bool({*service.networks} & {*held.networks}) and not (is_needed or is_store)
 
 

@@ -17,7 +17,6 @@ from holdfast.applications.model import (
     handovers,
     names,
     objects,
-    overrides,
     records,
     renames,
     stored_variables,
@@ -29,6 +28,7 @@ from holdfast.applications.model.records import (
     ReleaseRecord,
     StepPurpose,
 )
+from holdfast.applications.model.roles import ServiceRole
 from holdfast.applications.planner import compilation, transitions
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ def keepable_services(record: ReleaseRecord) -> frozenset[str]:
     return frozenset(
         service.name
         for service in spec.services
-        if overrides.is_database(spec, service)
+        if service.resolvedRole == ServiceRole.DATA
         if earlier.get(renamed.get(service.name, service.name)) not in (None, _process_of(service))
     )
 

@@ -11,20 +11,29 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ServiceChange
+from holdfast.api.applications.v1.applications_pb2 import (
+    ApplicationService,
+    ApplicationSpec,
+    ServiceChange,
+)
 from holdfast.applications.model import (
     changes,
     descriptions,
+    layouts,
     names,
     objects,
     ownership,
 )
 from holdfast.applications.model.records import (
+    TASKS,
     ObjectChange,
+    ReleaseBasis,
     ReleaseRecord,
     ServiceAction,
     StepPurpose,
 )
+from holdfast.applications.planner import gaps, object_changes
+from holdfast.applications.planner.inputs import running_spec
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -46,6 +55,7 @@ _SETTINGS = {
     "ports": ("ports",),
     "routes": ("routes",),
     "release command": ("releaseCommand", "backup"),
+    "check": ("checkCommand",),
     "health check": ("healthCheck", "healthSettings"),
     "resources": ("resources", "ulimits", "pidsLimit"),
     "devices": ("devices",),
@@ -58,10 +68,10 @@ _HTTP_SETTINGS = {"port": "port", "issuer": "issuer", "health path": "healthPath
 
 
 def summarize(
-    plan: ReleasePlan, previous: ReleaseRecord | None, options: ReleaseOptions
+    plan: ReleasePlan, basis: ReleaseBasis, options: ReleaseOptions
 ) -> list[ServiceChange]:
-    """Return the change of each service, in order of name. `previous` is what the plan follows."""
-    planned = _PlannedServices(plan, previous)
+    """Return the change of each service, in order of name."""
+    planned = _PlannedServices(plan, basis.previous)
     found = [planned.change_of(name) for name in sorted({*planned.old, *planned.new})]
     left_out = [each for each in found if each.name in options.inactiveServices]
     if options.unwatched:  # `compose up` speaks only of the services that it was asked to start.
@@ -70,7 +80,38 @@ def summarize(
         ]
     for change in left_out:
         change.details.append("is not updated from the files, because no --profile enables it")
+    if not plan.is_unchanged:
+        _add_roles(found, plan.record.description.spec, basis)
+        sentences = gaps.find(plan.record.description.spec, planned.restarted())
+        for change in (each for each in found if each.name in sentences):
+            change.gap = sentences[change.name]
     return found
+
+
+def _add_roles(found: Sequence[ServiceChange], spec: ApplicationSpec, basis: ReleaseBasis) -> None:
+    """Add the roles and uses that differ from those in effect, or from the last that were shown.
+
+    `compose up` shows no plan, and a site has nothing to decide.
+    """
+    if layouts.of(spec).code:
+        return
+    shown = (r.status.spec for r in reversed(basis.history) if not r.spec.options.unwatched)
+    earlier = next(shown, ApplicationSpec()), running_spec(basis)
+    known = set.intersection(*map(_decisions_in, earlier))
+    services = {each.name: each for each in spec.services}
+    uses = {each.name: each.resolvedUse for each in spec.volumes}
+    for change in (each for each in found if each.name in services):
+        service = services[change.name]
+        if ("service", service.name, service.resolvedRole) not in known:
+            change.role = service.resolvedRole
+        for name in {mount.volume for mount in service.mounts} & uses.keys():
+            if ("volume", name, uses[name]) not in known:
+                change.volumeUses.update({name: uses[name]})
+
+
+def _decisions_in(spec: ApplicationSpec) -> set[tuple[str, str, str]]:
+    found = {("service", each.name, each.resolvedRole) for each in spec.services}
+    return found | {("volume", each.name, each.resolvedUse) for each in spec.volumes}
 
 
 class _PlannedServices:
@@ -122,6 +163,15 @@ class _PlannedServices:
         result.details.extend(self._commands(service))
         return result
 
+    def restarted(self) -> dict[ObjectName, Tree]:
+        """Return the Deployments whose running pods are replaced by others, as they will be."""
+        return {
+            key: change.after
+            for key, change in self._changes.items()
+            if change.after and objects.has_pods(change.after)
+            if object_changes.replaces_pods(change, self._changes)
+        }
+
     def _get(self, key: ObjectName) -> ObjectChange:
         return self._changes.get(key) or ObjectChange(*key, None, None, None)
 
@@ -155,9 +205,12 @@ class _PlannedServices:
 
     def _commands(self, service: ApplicationService) -> Iterator[str]:
         planned = () if self._plan.is_unchanged else self._plan.record.steps
-        job = "Job", descriptions.command_job(self._spec, service.name, self._plan.number)
-        if any(each.purpose is StepPurpose.COMMAND and job in each.awaited for each in planned):
-            yield f"runs its release command{' after a backup' if service.backup else ''}"
+        for step in (each for each in planned if each.purpose in TASKS):
+            task = TASKS[step.purpose]
+            job = descriptions.command_job(self._spec, service.name, task, self._plan.number)
+            if ("Job", job) in step.awaited:
+                has_backup = service.backup and step.purpose is StepPurpose.COMMAND
+                yield f"runs its {task.noun}{' after a backup' * has_backup}"
 
 
 def _listed(found: Iterable[str]) -> list[str]:

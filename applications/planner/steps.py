@@ -2,7 +2,7 @@
 
 A release command runs in the new image with the new configuration, while the old code still serves
 with the old one. It therefore reads temporary copies of the ConfigMaps and Secrets that are to
-change.
+change. A check runs last, with the new objects themselves.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -20,21 +20,21 @@ from holdfast.applications.model import (
     descriptions,
     names,
     objects,
-    overrides,
     stored_variables,
 )
-from holdfast.applications.model.descriptions import command_job
+from holdfast.applications.model.descriptions import code_of, command_job
 from holdfast.applications.model.names import CLAIM, ObjectName
 from holdfast.applications.model.records import (
+    TASKS,
     ObjectChange,
     PlannedStep,
     ReleaseRecord,
     StepPurpose,
 )
+from holdfast.applications.model.roles import ServiceRole
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
-    from holdfast.applications.model.descriptions import Description
     from holdfast.applications.model.merge import Tree
 
 
@@ -46,6 +46,24 @@ def in_order(
     release: tuple[str, int],
 ) -> list[PlannedStep]:
     """Return the steps that write some changes. `release` is the release's name and number."""
+    spec, checks = record.description.spec, []
+    trees = {change.key: change.after for change in everything if change.after is not None}
+    for service in (each for each in spec.services if each.name in selected and each.checkCommand):
+        workload = trees.get(descriptions.workload_of(spec, service))
+        if workload is not None and objects.has_pods(workload):
+            step = _task_step(StepPurpose.CHECK, record, service, workload, {}, release[1])
+            checks.append(step._replace(awaited=[*step.awaited, *awaited]))
+    return [*_until_live(record, selected, everything, awaited, release), *checks]
+
+
+def _until_live(
+    record: ReleaseRecord,
+    selected: Collection[str],
+    everything: Sequence[ObjectChange],
+    awaited: Sequence[ObjectName],
+    release: tuple[str, int],
+) -> list[PlannedStep]:
+    """Return the steps of `in_order` that come before the checks."""
     spec = record.description.spec
     releasing = [each for each in spec.services if each.name in selected and each.releaseCommand]
     if not releasing:
@@ -84,25 +102,28 @@ def in_order(
         steps.append(PlannedStep(StepPurpose.BACKUP, cause, stores, [each.key for each in stores]))
     for service in releasing:
         workload = trees[descriptions.workload_of(spec, service)]
-        steps.append(_command_step(record.description, service, workload, pending, release[1]))
+        steps.append(
+            _task_step(StepPurpose.COMMAND, record, service, workload, pending, release[1])
+        )
     return [*steps, PlannedStep(StepPurpose.ROLLOUT, "the release command is done", rest, awaited)]
 
 
 def backing_services(spec: ApplicationSpec, selected: Collection[str]) -> set[str]:
     """Return the services that must be up to date and ready before a release command runs.
 
-    These are the ones that its service depends on, and those that the project does not build. A
-    service that runs the same code, or that depends on one which does, comes after the command.
+    These are the ones that its service depends on, and all that are not code. A service that
+    runs the same code, or that depends on one which does, comes after the command.
     """
     services = {each.name: each for each in spec.services if each.name in selected}
     releasing = [each for each in services.values() if each.releaseCommand]
     needed = _with_dependencies(spec, [each.name for each in releasing])
-    code = {text for each in releasing for text in (overrides.code_of(spec, each), each.image)}
+    code = {text for each in releasing for text in (code_of(spec, each), each.image)}
     backing = {
         name
         for name, each in services.items()
-        if name in needed or not each.HasField("build")
-        if code.isdisjoint((overrides.code_of(spec, each), each.image))
+        if not each.releaseCommand
+        if each.resolvedRole != ServiceRole.CODE
+        or (name in needed and code.isdisjoint((code_of(spec, each), each.image)))
     }
 
     def companions(name: str) -> set[str]:
@@ -130,14 +151,16 @@ def _marked_if_new(change: ObjectChange, release: str) -> ObjectChange:
     return change._replace(after=objects.annotated(change.after, {RELEASE: release}))
 
 
-def _command_step(
-    description: Description,
+def _task_step(
+    purpose: StepPurpose,
+    record: ReleaseRecord,
     service: ApplicationService,
     workload: Tree,
     pending: Mapping[ObjectName, Tree],
     number: int,
 ) -> PlannedStep:
-    name = command_job(description.spec, service.name, number)
+    description, task = record.description, TASKS[purpose]
+    name = command_job(description.spec, service.name, task, number)
     created: list[Tree] = []
     renames = {}
     for (kind, source), read_as in objects.sources_of(workload).items():
@@ -146,11 +169,12 @@ def _command_step(
             created.append(pending[kind, source] | {"metadata": {"name": copy}})
     message = objects.message_of(objects.with_sources(workload, renames))
     created += map(
-        objects.tree_of, release_commands.release_objects(description, service.name, message, name)
+        objects.tree_of,
+        release_commands.release_objects(description, service.name, task, message, name),
     )
     return PlannedStep(
-        StepPurpose.COMMAND,
-        f"{service.name} has a release command",
+        purpose,
+        f"{service.name} has a {task.noun}",
         [
             ObjectChange(tree["kind"], tree["metadata"]["name"], None, tree, None)
             for tree in created

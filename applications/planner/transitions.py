@@ -29,6 +29,7 @@ from holdfast.applications.model import (
     layouts,
     overrides,
     records,
+    roles,
     stored_variables,
     templates,
     value_updates,
@@ -101,9 +102,11 @@ def _overridden(
     unstaged = {name for name in named if stored.pop(name, None) is not None} - released.keys()
     stored |= {name: values.stored[name] for name in named if name in values.stored}
     ended = {*released, *named} - stored.keys()
+    if assigned := named & stored.keys():
+        stored_variables.check_unambiguous(previous, assigned)
     description = stored_variables.removed(previous, ended, observed, optional=unstaged)
     description = stored_variables.applied(description, stored, named)
-    stored_variables.check_used(description, named & stored.keys())
+    stored_variables.check_used(description, assigned)
     description = overrides.applied(description, request.overrides, values, observed)
     changed = overrides.services_in(request.overrides) | {
         service.name
@@ -277,6 +280,7 @@ def _with_history(
         is_same &= service.imagePullPolicy != "Always" and not _may_be_pushed_again(service)
     if is_same and old.HasField("resolvedImage"):
         service.resolvedImage.CopyFrom(old.resolvedImage)
+    roles.inherit(service, old)
     start_s = options.startSeconds
     if allowed_s := max(service.update.startSeconds, old.update.startSeconds, start_s):
         service.update.startSeconds = allowed_s

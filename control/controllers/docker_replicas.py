@@ -10,18 +10,20 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable, Iterator, Mapping
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.messages import copy_of, remove_where
 from holdfast.api.objects import events, listening_ports, readiness, run_states
+from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.release_marks import is_being_released
 from holdfast.api.objects.replica_settings import RUN_ONCE, STABLE_HOSTNAMES
 from holdfast.api.objects.run_states import RunEvent
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.controllers import file_handovers, port_waits
+from holdfast.control.controllers import file_handovers, port_waits, stop_orders
 from holdfast.control.controllers.file_handovers import deployment_of
 from holdfast.control.controllers.pod_tally import ReplicaState
 from holdfast.control.controllers.reconcile import ClusterView, Decision, WriteAction
@@ -43,15 +45,50 @@ _PREFIX_MAX = 52
 """With a hyphen and any number of replicas, the host name is still a DNS label."""
 
 
-def with_strategy(
-    view: ClusterView, deployment: Deployment, old_sets: Iterable[CacheEntry[ReplicaSet]]
-) -> Deployment:
-    """Return an effective Deployment, with the strategy Recreate while old pods have its files."""
-    is_rolling = deployment.spec.strategy.type != "Recreate"
-    if is_rolling and file_handovers.must_stop_first(view, deployment, old_sets):
-        deployment = copy_of(deployment)
-        deployment.spec.strategy.type = "Recreate"
-    return deployment
+class PodOrder(NamedTuple):
+    """The result of `order_of`."""
+
+    deployment: Deployment
+    """The Deployment with the strategy and the progress deadline that apply now."""
+    changes_at: float | None = None
+    """When time alone changes the strategy."""
+
+
+def order_of(
+    view: ClusterView,
+    deployment: Deployment,
+    new: CacheEntry[ReplicaSet] | None,
+    old_sets: Sequence[CacheEntry[ReplicaSet]],
+    now: float,
+) -> PodOrder:
+    """Decide whether the old pods of an effective Deployment stop first.
+
+    They do while they have its files, or if `stop_orders` says so. The time that they may take
+    does not count toward the progress deadline.
+    """
+    if not may_change_order(deployment):
+        return PodOrder(deployment)
+    # After a quick rollback, the pods that are stopping belong to the new ReplicaSet itself.
+    emptied = [new] if new and not new.message.spec.replicas else []
+    leaving = stop_orders.leaving_pods(view, [each.message for each in (*old_sets, *emptied)])
+    overlap_at = math.inf
+    if deployment.spec.strategy.type != "Recreate" and not file_handovers.must_stop_first(
+        view, deployment, old_sets
+    ):
+        overlap_at = stop_orders.overlap_at(view, deployment, leaving)
+    if not leaving or now >= overlap_at:
+        return PodOrder(deployment)
+    spec = (deployment := copy_of(deployment)).spec
+    spec.strategy.type = "Recreate"
+    grace_s = max(pod.spec.terminationGracePeriodSeconds for _, pod in leaving)
+    spec.progressDeadlineSeconds = min(spec.progressDeadlineSeconds + grace_s, 2**31 - 1)
+    return PodOrder(deployment, overlap_at if overlap_at < math.inf else None)
+
+
+def may_change_order(deployment: Deployment) -> bool:
+    """Return whether `order_of` concerns a Deployment, so that it must learn of ending pods."""
+    meta = deployment.metadata
+    return STABLE_HOSTNAMES in meta.annotations or application_in(meta.labels) is not None
 
 
 def count_ended(

@@ -81,7 +81,7 @@ def wait_for(view: ClusterView, deployment: Deployment, replica_set: ReplicaSet)
     if text == listening_ports.NO_WAIT or not listening_ports.is_observed(template):
         return None
     declared = listening_ports.parse_ports(text)
-    if (source := _last_observed(view, deployment, replica_set)) is not None:
+    if (source := last_observed(view, deployment, replica_set)) is not None:
         observed = listening_ports.parse_ports(source.metadata.annotations.get(OBSERVED, ""))
         if not observed:
             return None
@@ -92,7 +92,7 @@ def wait_for(view: ClusterView, deployment: Deployment, replica_set: ReplicaSet)
     return PortWait(PortWaitKind.INITIALIZING) if declared and is_checked else None
 
 
-def _last_observed(
+def last_observed(
     view: ClusterView, deployment: Deployment, replica_set: ReplicaSet
 ) -> ReplicaSet | None:
     """Return the ReplicaSet itself if it has a record, or else the latest revision with one.

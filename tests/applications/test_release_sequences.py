@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from holdfast.api.rpc.v1.image_pulls_pb2 import PulledImage
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.applications.watched import DATA, WatchedShop, service, site
 from tests.support.releases import Shop, services
@@ -38,7 +39,11 @@ async def test_the_services_of_a_served_image_with_data_keep_it_together() -> No
     def described(image: str, other: str) -> dict[str, object]:
         return {"web": site(image, **DATA), "cron": service(image, **DATA), "other": service(other)}
 
-    shop = await WatchedShop.running_well(described("cloud:1", "other:1"))
+    shop = await WatchedShop.create()
+    for image in "cloud:1", "cloud:2":
+        shop.world.images.known[image] = PulledImage(volumes=["/data"])
+    await shop.deploy(described("cloud:1", "other:1"))
+    await shop.finish()
     await shop.deploy(described("cloud:2", "broken"))
     assert (await shop.finish()).phase == "Failed"
     assert shop.images("web") == shop.images("cron") == ["cloud:2"]

@@ -25,6 +25,8 @@ async def test_a_first_release_adds_every_service(shop):
         "  task    new service; image app:1; adds COLOR",
         "  web     new service; image app:1; adds COLOR; serves shop.test",
         "  worker  new service; image app:1; adds COLOR",
+        "  Roles: task, web, worker (code); db (data)",
+        "  Volumes: shop-data (data)",
     ]
     assert plan_of(shop, 50)[4:6] == [
         "  web     new service; image app:1; adds COLOR;",

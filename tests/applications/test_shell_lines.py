@@ -11,6 +11,7 @@ from holdfast.api.core.v1.core_pb2 import Pod, Secret
 from holdfast.applications.compiler import release_commands, shell_lines
 from holdfast.applications.compose import procfiles
 from holdfast.applications.compose.description import SiteFlags, describe_site
+from holdfast.applications.model.descriptions import ReleaseTask
 from holdfast.node.specs import environment
 from tests.applications.compose import compiling
 
@@ -29,7 +30,9 @@ def arguments(line, process="web"):
     messages = [codec.decode_object(tree)[1] for tree in site.objects.values()]
     workload = codec.decode_object(site.objects["Deployment", "web"])[1]
     if process == "release":
-        *own, workload = release_commands.release_objects(site.description, "web", workload, "job")
+        *own, workload = release_commands.release_objects(
+            site.description, "web", ReleaseTask.COMMAND, workload, "job"
+        )
         messages += own
     secrets = {each.metadata.name: each for each in messages if isinstance(each, Secret)}
     spec = workload.spec.template.spec

@@ -245,3 +245,29 @@ async def test_the_digests_that_view_reads_do_not_confirm_a_guessed_password():
         digests += (each["metadata"]["annotations"][names.DIGEST_ANNOTATION] for each in holders)
         digests.append(shop.history[0].status.recordDigest)
     assert len({*digests}) == len(digests)
+
+
+@pytest.mark.parametrize("tracked", [(), ("stats.env",)])
+async def test_a_name_that_means_something_else_in_another_service_stays_there(tracked):
+    shop = await Shop.create()
+    described = {
+        "web": {"image": "app:3f2a9c1", "environment": {"DATABASE_URL": "db/shop"}},
+        "stats": {"image": "stats:1", "env_file": "stats.env"},
+    }
+    files = {"stats.env": "DATABASE_URL=db/stats\nTHEME=dark\n"}
+    await shop.deploy(shop.describe(described, files, tracked=tracked))
+    await shop.finish()
+    status = shop.status(await shop.set({"DATABASE_URL": b"managed/shop"}))
+    if tracked:  # The other one is stored under a name of its own.
+        assert status.message == (
+            "web and stats each have a DATABASE_URL of their own: give --service with one of web,"
+            " stats"
+        )
+        await shop.set({"DATABASE_URL": b"managed/shop"}, ["web"])
+    await shop.set({"THEME": b"light"})
+    await shop.finish()
+    assert [shop.variable(each, "DATABASE_URL") for each in ("web", "stats")] == [
+        "managed/shop",
+        "db/stats",
+    ]
+    assert shop.variable("stats", "THEME") == "light"

@@ -123,6 +123,7 @@ class World:
         self.routing: dict[tuple[int, ReconcileKey], Sequence[RoutingItem]] = {}
         self.drivers: CsiCaller | None = None
         self.images = SimulatedImages()
+        self.slow_pods: set[str] = set()  # the names of those that do not end when they are deleted
         self.writer = ADMIN  # the identity of the controllers' writes
         self.field_manager = ""  # of the controllers' writes; "" means the administrator
         self.before_commit: Callable[[], Awaitable[None]] | None = None
@@ -279,7 +280,8 @@ class World:
             if not self._accepts_pods(node):
                 continue
             if pod.metadata.HasField("deletionTimestamp"):
-                intents.append(Intent(IntentVerb.DELETE, *entry.key, grace_period_s=0))
+                if entry.key.name not in self.slow_pods:
+                    intents.append(Intent(IntentVerb.DELETE, *entry.key, grace_period_s=0))
             elif pod.spec.schedulingGates:
                 continue
             elif not pod.spec.nodeName:

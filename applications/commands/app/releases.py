@@ -10,7 +10,7 @@ import click
 from holdfast.api.kinds import cells
 from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.model import records
-from holdfast.applications.model.records import ReleasePhase, StepPurpose
+from holdfast.applications.model.records import TASKS, ReleasePhase
 from holdfast.applications.operations import operations
 from holdfast.cli.output import reports
 
@@ -52,9 +52,9 @@ async def list_releases(application: ApplicationClient, *, as_json: bool) -> Non
     reports.print_table(["RELEASE", "STATUS", "AGE", "AUTHOR", "COMMIT", "DESCRIPTION"], rows)
     if history and (status := history[-1].status).phase == ReleasePhase.RELEASING:
         step = status.steps[status.step]
-        if step.purpose == StepPurpose.COMMAND:
+        if task := TASKS.get(step.purpose):
             cancel = f"holdfast delete job {step.objects[-1].name} {application.namespace_flags}"
-            running = f"Release {status.number} is running its release command"
+            running = f"Release {status.number} is running its {task.noun}"
             click.echo(f"{running}. To end both: {cancel}", err=True)
 
 

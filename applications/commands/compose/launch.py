@@ -22,7 +22,7 @@ from holdfast.applications.commands.releases import follower, following, prepara
 from holdfast.applications.commands.releases.release_flags import ChangeOptions
 from holdfast.applications.compose import loader
 from holdfast.applications.compose.errors import invalid
-from holdfast.applications.model import names, overrides
+from holdfast.applications.model import descriptions, names, roles
 from holdfast.applications.model.records import ServiceAction
 from holdfast.applications.operations import client as applications
 from holdfast.cli import confirmation
@@ -296,11 +296,13 @@ def _check_single_writers(
     """Refuse a second pod on a database's files, unless the file itself asks for several."""
     for service in spec.services:
         count = scale.get(service.name, 0)
-        if count > 1 >= project.replicas(service.name) and overrides.is_database(spec, service):
+        if count > 1 >= project.replicas(service.name) and service.name in roles.data_services(
+            spec
+        ):
             raise invalid(
                 "--scale",
                 f"a second container of {service.name} would write to the volume"
-                f" {min(overrides.written_volumes(service))} too, which destroys a database. If"
+                f" {min(descriptions.written_volumes(service))} too, which destroys a database. If"
                 f" its program can share those files, give it `scale: {count}` in the Compose file",
             )
 

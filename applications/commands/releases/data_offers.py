@@ -13,7 +13,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.backups import backups
 from holdfast.api.kinds.cells import duration
 from holdfast.api.values import times
-from holdfast.applications.model import objects, overrides, records
+from holdfast.applications.model import descriptions, objects, records
 from holdfast.applications.model.names import CLAIM
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
 
@@ -115,9 +115,9 @@ def default_volumes(release: ApplicationRelease, live: LiveTrees, backup: Backup
     stores = (live.get((item.kind, item.name)) for step in steps for item in step.objects)
     used = {name for store in stores for name in objects.claims_of(store)}
     spec, saved = release.status.spec, saved_volumes(live, backup)
-    code = {overrides.code_of(spec, each) for each in spec.services if each.releaseCommand}
-    own = [each for each in spec.services if overrides.code_of(spec, each) in code]
-    written = {name for each in spec.services for name in overrides.written_volumes(each)}
+    code = {descriptions.code_of(spec, each) for each in spec.services if each.releaseCommand}
+    own = [each for each in spec.services if descriptions.code_of(spec, each) in code]
+    written = {name for each in spec.services for name in descriptions.written_volumes(each)}
     others = written - used - {mount.volume for each in own for mount in each.mounts}
     return [name for name in saved if name in used] if others.isdisjoint(saved) else []
 

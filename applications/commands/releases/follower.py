@@ -16,6 +16,7 @@ import click
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.objects.rollouts import OLD_POD_STOPPING
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 from holdfast.applications.commands.releases import release_display, release_text
 from holdfast.applications.commands.releases.release_display import (
@@ -129,6 +130,7 @@ class ReleaseFollower:
         self._is_author, self._plan_stream = is_author, plan_stream
         self._clock = asyncio.get_running_loop().time
         self._position_since: tuple[object, float] = None, 0.0
+        self._excused_at = -math.inf  # when it last waited for an old pod
         self._progress = StatusLine("waiting for the release to begin")
         self._lines = ServiceLines(self._progress)
         self._begun = self._ended = 0  # the numbers of steps that have been reported so
@@ -179,8 +181,7 @@ class ReleaseFollower:
                         break
                     with tolerating(*TRANSIENT):
                         await self._show_wait(waited_s, goal)
-                    is_late = self._waited_s() >= patience_s(self.release, self._timeout_s)
-                    if is_late and await self._gives_up():
+                    if (is_late := self._is_late()) and await self._gives_up():
                         break
             finally:
                 await cancel_and_wait(update)
@@ -198,6 +199,14 @@ class ReleaseFollower:
         if position != self._position_since[0]:
             self._position_since = position, self._clock()
         return self._clock() - self._position_since[1]
+
+    def _is_late(self) -> bool:
+        """An old pod's grace period does not count, unless the user has asked for a short wait."""
+        is_patient = self._timeout_s >= descriptions.START_S
+        if is_patient and any(r.reason_code == OLD_POD_STOPPING for r in self._pending.values()):
+            self._excused_at = self._clock()
+        waited_s = min(self._waited_s(), self._clock() - self._excused_at)
+        return waited_s >= patience_s(self.release, self._timeout_s)
 
     def _precedes(self, other: ApplicationRelease) -> bool:
         created = (each.metadata.creationTimestamp.seconds for each in (other, self.requested))
@@ -291,14 +300,12 @@ class ReleaseFollower:
     async def _begin(self, step: ReleaseStep) -> None:
         if step.purpose == StepPurpose.BACKUP:
             self._progress.note(f"taking the backup {self.release.status.backup}")
-        if step.purpose != StepPurpose.COMMAND:
+        if (task := records.TASKS.get(step.purpose)) is None:
             await self._find_stopped(step)
             return
         job, namespace = step.objects[-1].name, self._application.namespace
-        service = release_text.command_service(self.release, job)
-        self._progress.note(
-            f"running the release command{f' of {service.name}' if service else ''}"
-        )
+        service, _ = release_text.task_of(self.release, job) or (None, task)
+        self._progress.note(f"running the {task.noun}{f' of {service.name}' if service else ''}")
         request = LogSearchRequest(
             namespace=namespace,
             label_selector=f"batch.kubernetes.io/job-name={job}",
@@ -320,11 +327,11 @@ class ReleaseFollower:
             self._stopped = {(each.kind, each.name) for each in deployments if each.is_stopped}
 
     async def _end(self, step: ReleaseStep) -> None:
-        if step.purpose == StepPurpose.COMMAND and self._log is not None:
+        if step.purpose in records.TASKS and self._log is not None:
             await self._log.finish()
             self._log = None
             self._lines.finish({})
-            self._progress.note("the release command has succeeded")
+            self._progress.note(f"the {records.TASKS[step.purpose].noun} has succeeded")
         else:
             self._lines.finish(self._states(step, 0.0))
 
@@ -335,11 +342,12 @@ class ReleaseFollower:
         same = {each.name for each in status.services if each.action == ServiceAction.UNCHANGED}
         for key in _awaited_in(step):
             result = pending.get(key)
-            if step.purpose == StepPurpose.COMMAND:
-                owner = release_text.command_service(self.release, key[1])
-                state = owner and result and release_text.state_of(owner, result, 0.0)
+            if step.purpose in records.TASKS and (
+                task := release_text.task_of(self.release, key[1])
+            ):
+                state = result and release_text.state_of(task[0], result, 0.0)
                 if state and state != release_text.STARTING:
-                    states["release command"] = state
+                    states[task[1].noun] = state
             for service in release_text.services_in(status.spec, key):
                 if result is not None:
                     states[service.name] = release_text.state_of(service, result, waited_s)
@@ -461,8 +469,8 @@ async def report_pending(
 
     def name_of(item: AwaitedObject) -> str:
         services = release_text.services_in(release.status.spec, (item.kind.kind, item.key.name))
-        is_command = release_text.command_service(release, item.key.name) is not None
-        other = "the release command" if is_command else str(item)
+        task = release_text.task_of(release, item.key.name)
+        other = f"the {task[1].noun}" if task else str(item)
         return " and ".join(each.name for each in services) or other
 
     await waiting.report(application.client, pending, verb, name_of)

@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.values.names import STORED_IMAGES
 from holdfast.applications.model import descriptions, names, records
+from holdfast.applications.model.descriptions import ReleaseTask
 from holdfast.applications.model.records import ServiceAction
 from holdfast.applications.operations import operations
+from holdfast.system.structures import multimaps
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -43,6 +45,7 @@ def plan_lines(release: ApplicationRelease, width: int | None = None) -> list[st
     entries = [(f"  {name:{column}}  ", text) for name, text in rows.items() if text]
     if unchanged := [name for name in rows if not rows[name]]:
         entries.append(("  Unchanged: ", ", ".join(unchanged)))
+    entries += _decisions(status.services)
     is_new = all(each.action == ServiceAction.ADDED for each in status.services)
     stored = release.spec.storedVariables if status.services else ()  # Only then is there a plan.
     entries += [
@@ -71,6 +74,18 @@ def plan_lines(release: ApplicationRelease, width: int | None = None) -> list[st
     return lines if entries else []
 
 
+def _decisions(changes: Sequence[ServiceChange]) -> Iterator[tuple[str, str]]:
+    """Yield the head and the text of the lines about roles, uses and gaps."""
+    roles = {each.name: each.role for each in changes if each.role}
+    uses = {name: use for each in changes for name, use in each.volumeUses.items()}
+    for head, decided in ("Roles", roles), ("Volumes", uses):
+        groups = multimaps.grouped(sorted(decided), decided.__getitem__)
+        named = (f"{', '.join(groups[value])} ({value.lower()})" for value in sorted(groups))
+        if groups:
+            yield f"  {head}: ", "; ".join(named)
+    yield from (("  Gap: ", f"{each.name} {each.gap}.") for each in changes if each.gap)
+
+
 def _phrases(change: ServiceChange) -> Iterator[str]:
     if change.action in (ServiceAction.ADDED, ServiceAction.REMOVED):
         yield "new service" if change.action == ServiceAction.ADDED else "removed"
@@ -97,11 +112,14 @@ def services_in(spec: ApplicationSpec, workload: ObjectName) -> list[Application
     return [each for each in spec.services if descriptions.workload_of(spec, each) == workload]
 
 
-def command_service(release: ApplicationRelease, job: str) -> ApplicationService | None:
-    """Return the service whose release command a Job runs."""
+def task_of(release: ApplicationRelease, job: str) -> tuple[ApplicationService, ReleaseTask] | None:
+    """Return the service whose release command or check a Job runs, and which of the two it is."""
     spec, number = release.status.spec, release.status.number
     found = (
-        each for each in spec.services if descriptions.command_job(spec, each.name, number) == job
+        (each, task)
+        for each in spec.services
+        for task in ReleaseTask
+        if descriptions.command_job(spec, each.name, task, number) == job
     )
     return next(found, None)
 
@@ -167,4 +185,5 @@ def to_json(
 def _service_json(change: ServiceChange) -> dict[str, object]:
     """Return the change of a service as JSON. Every field is there, also if it is empty."""
     values = {field.name: getattr(change, field.name) for field in change.DESCRIPTOR.fields}
-    return {name: value if isinstance(value, str) else [*value] for name, value in values.items()}
+    plain = {name: value if isinstance(value, str) else [*value] for name, value in values.items()}
+    return {**plain, "volumeUses": dict(sorted(change.volumeUses.items()))}

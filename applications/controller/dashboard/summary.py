@@ -38,6 +38,7 @@ _STEPS: dict[str, str] = {
     StepPurpose.STOP: "stopping the pods whose volumes go to others",
     StepPurpose.COMMAND: "running the release command",
     StepPurpose.ROLLOUT: "starting the new pods",
+    StepPurpose.CHECK: "running the check",
 }
 _PHASES: dict[str, str] = {
     ReleasePhase.QUEUED: "waiting for its turn",

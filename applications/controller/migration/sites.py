@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING
 from holdfast.api.applications.v1 import applications_pb2 as api
 from holdfast.api.apps.v1.apps_pb2 import Deployment
 from holdfast.api.objects import application_helpers
+from holdfast.api.objects.application_labels import SITE_GRACE_S
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from holdfast.api.objects.labels import ARCHITECTURE_LABEL
 from holdfast.api.objects.pods import runtime_options
 from holdfast.api.values.names import STORED_IMAGES
-from holdfast.applications.compose.description import SITE_GRACE_S
 from holdfast.applications.compose.processes import TemplateWriter
 from holdfast.applications.compose.procfiles import RELEASE
 from holdfast.applications.controller.migration import manifests, services

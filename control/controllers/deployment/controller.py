@@ -68,6 +68,8 @@ class DeploymentRollout(NamedTuple):
     olds: list[CacheEntry]
     """All other ReplicaSets, oldest first, including those scaled to zero."""
     desired: sizes.DesiredScale
+    order_changes_at: float | None = None
+    """When the new pods stop waiting for the old ones."""
     supervision: Supervision = UNSUPERVISED
 
     @property
@@ -111,10 +113,10 @@ class DeploymentController:
         deployment = effective_workload(entry.message)
         if entry.message.metadata.HasField("deletionTimestamp"):
             self._supervisor.forget(key)
-            return Decision(_status(_load_rollout(view, deployment or entry.message), now)[0])
+            return Decision(_status(_load_rollout(view, deployment or entry.message, now), now)[0])
         if deployment is None:
             return NOTHING
-        rollout = _load_rollout(view, deployment)
+        rollout = _load_rollout(view, deployment, now)
         orphans = self._orphans.in_namespace(view, key.namespace)
         ownership_writes = _claim_replica_sets(entry.message, [*rollout.all_sets, *orphans])
         if ownership_writes:
@@ -134,7 +136,8 @@ class DeploymentController:
             prunable = [old for old in rollout.olds if old is not supervision.stable]
             expired = revisions.beyond_history_limit(deployment, prunable)
             actions += [WriteAction(Intent.deletion_of(old)) for old in expired]
-        return Decision((actions + status)[:WRITES_MAX], supervision.earliest(computed.requeue_at))
+        due_at = min(filter(None, (computed.requeue_at, rollout.order_changes_at)), default=None)
+        return Decision((actions + status)[:WRITES_MAX], supervision.earliest(due_at))
 
     def _set_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Return a ReplicaSet's owners or, for an orphan, the Deployments that may adopt it."""
@@ -154,16 +157,17 @@ class DeploymentController:
         return replace(action, on_failure=on_rejected)
 
 
-def _load_rollout(view: ClusterView, deployment: apps.Deployment) -> DeploymentRollout:
+def _load_rollout(view: ClusterView, deployment: apps.Deployment, now: float) -> DeploymentRollout:
     owned = list(view.by_index(SETS, "owner", deployment.metadata.uid))
     owned.sort(key=revisions.creation_order)
     new = revisions.find_new_set(deployment, owned)
     old_sets = [entry for entry in owned if entry is not new]
-    deployment = docker_replicas.with_strategy(view, deployment, old_sets)
+    deployment, changes_at = docker_replicas.order_of(view, deployment, new, old_sets, now)
     spec = deployment.spec
     replicas = spec.replicas
     if spec.strategy.type == "Recreate":
-        return DeploymentRollout(deployment, new, old_sets, sizes.DesiredScale(replicas, 0, 0))
+        desired = sizes.DesiredScale(replicas, 0, 0)
+        return DeploymentRollout(deployment, new, old_sets, desired, changes_at)
     rolling = spec.strategy.rollingUpdate
     surge = intorstring.resolve(rolling.maxSurge, replicas, round_up=True)
     unavailable = intorstring.resolve(rolling.maxUnavailable, replicas, round_up=False)
@@ -174,7 +178,7 @@ def _load_rollout(view: ClusterView, deployment: apps.Deployment) -> DeploymentR
 
 def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
     """Create the new ReplicaSet, resize ReplicaSets, or update the new one's annotations."""
-    deployment, new, old_entries, desired, supervision = rollout
+    deployment, new, old_entries, desired, _, supervision = rollout
     rolling = deployment.spec.strategy.type != "Recreate"
     new_set = _size_of(new) if new else None
     old_sets = [_size_of(old) for old in old_entries]
@@ -235,7 +239,7 @@ def _create_new_set(
     view: ClusterView, rollout: DeploymentRollout, old_sets: list[sizes.ReplicaSetSize]
 ) -> list[WriteAction]:
     """Create the new template's ReplicaSet. The Recreate strategy first removes the old pods."""
-    deployment, _new, old_entries, desired, supervision = rollout
+    deployment, _new, old_entries, desired, _, supervision = rollout
     if not accepts_new_objects(view, deployment.metadata.namespace):
         return []
     empty_set = sizes.ReplicaSetSize("", 0, 0, 0)
@@ -268,7 +272,7 @@ def _create_new_set(
 
 def _apply_sizes(rollout: DeploymentRollout, new_sizes: sizes.Sizes) -> list[WriteAction]:
     """Return the updates that apply new sizes and refresh outdated annotations."""
-    deployment, new, _olds, desired, _supervision = rollout
+    deployment, new, _olds, desired, *_ = rollout
     revision_number = revisions.next_revision(rollout.olds)
     actions = []
     for entry in rollout.all_sets:
@@ -397,10 +401,7 @@ def _size_of(entry: CacheEntry) -> sizes.ReplicaSetSize:
 
 
 def _pod_gone(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
-    """Return the key of a deleted pod's Deployment, if it uses the Recreate strategy.
-
-    Such a Deployment waits for its last old pod to disappear.
-    """
+    """Return the key of a deleted pod's Deployment, if that may wait for its last old pod."""
     if update.new is not None or update.old is None:
         return ()
     owner = owners.controller_of(update.old.message.metadata)
@@ -412,9 +413,11 @@ def _pod_gone(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
     if set_owner is None:
         return ()
     deployment = view.get(RESOURCE, namespace, set_owner.name)
-    if deployment is None or deployment.message.spec.strategy.type != "Recreate":
-        return ()
-    return (ReconcileKey(namespace, set_owner.name),)
+    may_wait = deployment is not None and (
+        deployment.message.spec.strategy.type == "Recreate"
+        or docker_replicas.may_change_order(deployment.message)
+    )
+    return (ReconcileKey(namespace, set_owner.name),) if may_wait else ()
 
 
 def _replace_pods(

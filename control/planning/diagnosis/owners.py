@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError
 from holdfast.api.kinds.cells import duration
 from holdfast.api.objects import cron_jobs, readiness, run_states, terminations
-from holdfast.api.objects.rollouts import ROLLED_BACK
+from holdfast.api.objects.rollouts import OLD_POD_STOPPING, ROLLED_BACK, format_duration
 from holdfast.api.values import cron
 from holdfast.control.cache.indexes import OWNER
+from holdfast.control.controllers import stop_orders
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import controllers, cron_runs, pod_states, revisions
 from holdfast.control.planning.diagnosis import pods as pod_rule
@@ -80,6 +81,7 @@ def diagnose_replicated(
         _inherit_obstacle(context, unstable, diagnosis)
         _suggest_undo(context, entry, unstable, diagnosis)
         if is_idle:
+            _check_old_pods(context, entry, diagnosis)
             diagnosis.update("Paused", state=context.failed_after(), is_muted=True)
         elif unstable and not diagnosis.progress:
             diagnosis.progress = "its pods have only just started"
@@ -154,6 +156,20 @@ def _check_lost_replicas(
     replicas = failure.replicas + failure.lost
     command = f"holdfast scale deployment/{name} --replicas {replicas} -n {namespace}"
     diagnosis.suggest("start it again, as `compose up` and `deploy` also do", command)
+
+
+def _check_old_pods(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Name the long grace period that a Deployment without pods is waiting out."""
+    is_deployment = entry.key.resource == workloads.DEPLOYMENTS
+    if not is_deployment or entry.message.status.replicas or entry.message.spec.paused:
+        return
+    sets = [each.message for each in revisions.revisions_of(context.cluster, entry)]
+    for _, pod in stop_orders.leaving_pods(context.cluster, sets):
+        since, grace_s = stop_orders.stopping_since(pod), pod.metadata.deletionGracePeriodSeconds
+        if since + 1.5 * stop_orders.HEAD_START_S <= context.now < since + grace_s:
+            cause = f"it waits for its old pod to finish, for at most {format_duration(grace_s)}"
+            diagnosis.report(OLD_POD_STOPPING, cause, state=ProblemState.IN_PROGRESS)
+            return
 
 
 def _check_deadline(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:

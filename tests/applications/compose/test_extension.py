@@ -73,6 +73,7 @@ WRITER = {"volumes": ["data:/data"]}
         (HOSTS, {"scale": 2, "order": "stop-first"}, {}, "Recreate"),
         (HOSTS, {"volumes": ["data:/data:ro"]}, WRITER, "RollingUpdate"),
         (HOSTS, {}, WRITER, "RollingUpdate"),
+        (HOSTS, {}, WRITER | {"image": "backup"}, "Recreate"),
         (HOSTS, {"volumes": ["data:/data", "/own"]}, WRITER, "Recreate"),
         (HOSTS, {}, {"volumes": ["data:/data:ro"]}, "Recreate"),
         (HOSTS, {}, WRITER | {"scale": 0}, "Recreate"),
@@ -89,7 +90,7 @@ def test_old_and_new_pods_share_only_a_volume_with_several_writers(
 ):
     keys = WRITER | keys
     deploy = {"update_config": {"order": keys.pop("order")}} if "order" in keys else {}
-    converted = convert(settings, {"other": other}, deploy=deploy, **keys)
+    converted = convert(settings, {"other": {"image": "web"} | other}, deploy=deploy, **keys)
     assert converted["Deployment", "web"]["spec"]["strategy"]["type"] == strategy
 
 

@@ -12,6 +12,7 @@ from holdfast.api import codec
 from holdfast.api.core.v1.core_pb2 import Pod, Secret
 from holdfast.applications.compiler import release_commands, volumes
 from holdfast.applications.model import descriptions
+from holdfast.applications.model.descriptions import ReleaseTask
 from holdfast.node.specs import environment
 from tests.applications.compose import compiling, corpus
 
@@ -125,7 +126,7 @@ def test_a_release_command_gets_its_words(deploy):
     compiled = deploy({"command": "serve $WORD", "x-holdfast": {"release": ["up", "$PASSWORD"]}})
     workload = codec.decode_object(compiled.objects["Deployment", "web"])[1]
     secret, job = release_commands.release_objects(
-        compiled.description, "web", workload, "web-release-2"
+        compiled.description, "web", ReleaseTask.COMMAND, workload, "web-release-2"
     )
     container, variables = on_node(compiled, job, secret)
     assert environment.expand_all(container.args, variables) == ("up", PASSWORD)

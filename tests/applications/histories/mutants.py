@@ -41,14 +41,14 @@ MUTANTS = (
         "two writers",
         Edit(
             "applications/compiler/workloads.py",
-            "pod.name not in compilation.sole_writers",
+            "pod.name not in compilation.exclusive_volumes",
             "is_web",
         ),
     ),
     ReleaseMutant(
         "a rollback downgrades the database",
         _UNTRUE,
-        Edit(f"{_MODEL}/overrides.py", "return has_data and ", "return False and "),
+        Edit(f"{_PLANNER}/rollbacks.py", "service.resolvedRole == ServiceRole.DATA", "False"),
     ),
     ReleaseMutant(
         "a failed revert merges from what was never written",
