@@ -3,6 +3,9 @@
 A copy is deployed from the description of its original, so it gets neither the described hosts nor
 the routes (I14). Its pods are still checked with the original's host, which they are set up for.
 
+A service with its own HTTPS is still served by the gateway, which encrypts its requests again. Only
+then does the service learn a visitor's address, and a release see its answers.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -29,13 +32,14 @@ if TYPE_CHECKING:
 DEFAULT_PORT = 8080
 """The port of a service for which nothing names one. The program finds it in PORT."""
 REDIRECT_ANNOTATION = NGINX_PREFIX + "permanent-redirect"
+_OVER_TLS = {NGINX_PREFIX + "backend-protocol": "HTTPS", gateway.SERVER_NAME_ANNOTATION: "true"}
 
 
 def compile_hosts(pod: PodDraft) -> None:
     """Add the objects of a service with hosts, and the fields of its pod."""
     compilation, container, port = pod.compilation, pod.container, _choose_port(pod)
     container.ports.insert(0, core.ContainerPort(name=names.HTTP_PORT_NAME, containerPort=port))
-    if "PORT" not in pod.variables and not pod.service.http.passthrough:
+    if "PORT" not in pod.variables and not _speaks_tls(pod.service.http):
         container.env.add(name="PORT", value=str(port))
     is_copy = bool(compilation.facts.copied_from)
     http = descriptions.hosts_of(compilation.description, pod.name, is_copy=is_copy)
@@ -48,17 +52,20 @@ def compile_hosts(pod: PodDraft) -> None:
     service_port.targetPort.type, service_port.targetPort.strVal = 1, names.HTTP_PORT_NAME
     spec = core.ServiceSpec(type="ClusterIP", ports=[service_port])
     _add_backend(pod, f"{pod.key}.x-holdfast", backend, spec, [names.HTTP_PORT_NAME])
+    challenges = _add_challenge_backend(pod, http.challengePort) if http.challengePort else {}
     if http.hosts and http.passthrough:
-        _pass_through(pod, backend, http)
+        _pass_through(pod, backend, http).metadata.annotations.update(challenges)
     elif http.hosts:
         ingress = _add_ingress(pod, container.name, backend, http, http.hosts)
         ingress.metadata.annotations[gateway.COMPRESSION_ANNOTATION] = "true"
+        ingress.metadata.annotations.update(challenges | (_OVER_TLS if _speaks_tls(http) else {}))
     if http.redirects:
         name = names.redirects_ingress(container.name)
         annotations = _add_ingress(pod, name, backend, http, http.redirects).metadata.annotations
         annotations[REDIRECT_ANNOTATION] = f"{_scheme(http)}://{http.hosts[0]}$request_uri"
         # After a 301, a client repeats a POST as a GET without its body.
         annotations[f"{REDIRECT_ANNOTATION}-code"] = "308"
+        annotations.update(challenges)
 
 
 def compile_routes(pod: PodDraft) -> None:
@@ -97,6 +104,10 @@ def _choose_port(pod: PodDraft) -> int:
     return port
 
 
+def _speaks_tls(http: ServiceHttp) -> bool:
+    return http.passthrough or 0 < http.port == http.httpsPort
+
+
 def _scheme(http: ServiceHttp) -> str:
     return "http" if http.issuer == NO_ISSUER and not http.passthrough else "https"
 
@@ -105,7 +116,8 @@ def _set_readiness(pod: PodDraft, port: int, host: str) -> None:
     """Make a pod wait for a real answer: servers such as gunicorn open their port before they load.
 
     Without a health path, the first answer is enough. A page that is requested every second would
-    cost too much, and a busy worker would take the pod out of service.
+    cost too much, and a busy worker would take the pod out of service. The plain port of a
+    service with its own HTTPS gets both, because it may redirect all but the health path.
     """
     http, container, host = pod.service.http, pod.container, host.replace("*", "www")
     probe = core.Probe(periodSeconds=1, timeoutSeconds=3)
@@ -116,8 +128,11 @@ def _set_readiness(pod: PodDraft, port: int, host: str) -> None:
         get.path, get.port.type, get.port.strVal = http.healthPath, 1, names.HTTP_PORT_NAME
         get.httpHeaders.add(name="Host", value=host)
         get.httpHeaders.add(name="X-Forwarded-Proto", value=_scheme(http))
+        if _speaks_tls(http):
+            get.scheme = "HTTPS"
         container.readinessProbe.CopyFrom(probe)
-        return
+        if http.httpsPort in (0, port):
+            return
     if not container.HasField("readinessProbe"):
         target = probe.handler.tcpSocket.port
         target.type, target.strVal = 1, names.HTTP_PORT_NAME
@@ -125,14 +140,27 @@ def _set_readiness(pod: PodDraft, port: int, host: str) -> None:
     if http.passthrough:  # It may get its certificate only once the gateway leads to it.
         return
     pod.annotations[first_request.FIRST_REQUEST] = first_request.annotation(
-        container.name, host, port, is_https=http.issuer != NO_ISSUER
+        container.name, host, port, is_https=http.issuer != NO_ISSUER, uses_tls=_speaks_tls(http)
     )
+
+
+def _add_challenge_backend(pod: PodDraft, port: int) -> dict[str, str]:
+    """Add the Service for a service's own challenges, and return the annotation that names it.
+
+    It has the unready pods too, because one may need its certificate to become ready.
+    """
+    name = names.object_name(pod.name, "challenges")
+    service_port = core.ServicePort(name=names.HTTP_PORT_NAME, port=exposure.HTTP_PORT)
+    service_port.targetPort.type, service_port.targetPort.intVal = 0, port
+    spec = core.ServiceSpec(type="ClusterIP", ports=[service_port], publishNotReadyAddresses=True)
+    _add_backend(pod, f"{pod.key}.x-holdfast", name, spec, [port])
+    return {gateway.CHALLENGE_ANNOTATION: name}
 
 
 def _add_backend(
     pod: PodDraft, origin: str, name: str, spec: core.ServiceSpec, ports: Sequence[int | str]
 ) -> None:
-    """Add a Service with only the ready pods, and let the gateways through to their ports."""
+    """Add a Service for the pods, and let the gateways through to their ports."""
     compilation = pod.compilation
     spec.selector.update(pod.selector)
     compilation.add(origin, name, core.Service(spec=spec), pod.name)
@@ -167,13 +195,14 @@ def _add_ingress(
     return compilation.add(f"{pod.key}.x-holdfast", name, ingress, pod.name)
 
 
-def _pass_through(pod: PodDraft, backend: str, http: ServiceHttp) -> None:
+def _pass_through(pod: PodDraft, backend: str, http: ServiceHttp) -> networking.Ingress:
     """Send the TLS connections for the hosts to the service. The gateway redirects HTTP there."""
     plain = copy_of(http)
     plain.issuer = NO_ISSUER
     ingress = _add_ingress(pod, pod.container.name, backend, plain, http.hosts)
     ingress.metadata.annotations[NGINX_PREFIX + "ssl-passthrough"] = "true"
     ingress.spec.tls.add(hosts=http.hosts)
+    return ingress
 
 
 def _add_route(pod: PodDraft, route: ServiceRoute, backend: str) -> None:

@@ -16,6 +16,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.objects.application_labels import SITE_GRACE_S
 from holdfast.applications.compose import (
+    address_rules,
     binds,
     disclosures,
     extension,
@@ -115,6 +116,7 @@ def _describe_service(
     resources.describe(service)
     networking.describe(service)
     mounts.describe(service, bind_mounts)
+    address_rules.check(service)
     _describe_lifetime(service)
     _describe_update(service)
     _describe_dependencies(service)

@@ -89,6 +89,8 @@ def _describe_hosts(service: ServiceReading) -> list[Tree]:
     http = service.spec.http
     http.hosts[:], http.redirects[:] = settings.hosts, settings.redirects
     http.issuer = settings.issuer
+    if own_https := service.reading.own_https.get(service.name):
+        http.MergeFrom(own_https)
     if settings.passthrough:
         http.passthrough = True
     if settings.health_path:

@@ -10,14 +10,18 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec, ServiceMount
+from holdfast.api.applications.v1.applications_pb2 import (
+    ApplicationService,
+    ApplicationSpec,
+    ServiceHttp,
+    ServiceMount,
+)
 from holdfast.api.messages import remove_where
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.applications.model.descriptions import Description
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
-        ApplicationService,
         ApplicationVolume,
         ServiceValues,
     )
@@ -48,11 +52,12 @@ class HostFlags(NamedTuple):
     port: int | None = None
     issuer: str | None = None
     health_path: str | None = None
+    passthrough: bool | None = None
 
     @property
     def is_given(self) -> bool:
         """Whether there is any of these flags."""
-        return any(self) or self.health_path is not None
+        return any(self) or self.health_path is not None or self.passthrough is not None
 
 
 class DescribeOptions(NamedTuple):
@@ -106,6 +111,8 @@ class ProjectReading:
     """One sentence for each that would thereby lose data, open access or skip work."""
     flagged: dict[str, bool] = field(default_factory=dict)
     """The services whose hosts come from flags, and whether their ports do too."""
+    own_https: dict[str, ServiceHttp] = field(default_factory=dict)
+    """The `httpsPort` and the `challengePort` of each served service that has them."""
     _origins: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def warn(self, key: str, reason: str) -> None:
@@ -117,6 +124,11 @@ class ProjectReading:
         """Record that a key must change, and how. The reading goes on, to find the others."""
         if (text := f"{key}: {reason}") not in self.errors:
             self.errors.append(text)
+
+    def earlier_service(self, name: str) -> ApplicationService:
+        """Return a service of the release in effect, or else an empty message."""
+        services = (self.options.previous or ApplicationSpec()).services
+        return next((each for each in services if each.name == name), ApplicationService())
 
     def take_name(self, origin: str, name: tuple[str, str]) -> None:
         """Give a kind's name to the key `origin`, or refuse that key if another one has it."""
@@ -144,8 +156,7 @@ class ServiceReading(NamedTuple):
 
     def earlier_mount(self, path: str) -> ServiceMount:
         """Return what the release in effect mounts at a path, or else an empty message."""
-        services = (self.reading.options.previous or ApplicationSpec()).services
-        mounts = (mount for each in services if each.name == self.name for mount in each.mounts)
+        mounts = self.reading.earlier_service(self.name).mounts
         return next((mount for mount in mounts if mount.path == path), ServiceMount())
 
     def add_mount(self, mount: ServiceMount) -> None:

@@ -6,6 +6,9 @@ rest of the reading treats both alike. Later descriptions keep the result.
 A port that the files keep from other machines may be an unprotected tool's. It is chosen only if
 its service is clearly the project's main one, and never in preference to a public port.
 
+A service with its own HTTPS is served on that port, wherever its hosts come from. One that is
+already served keeps its port and the way in which the gateway speaks to it.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -15,6 +18,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.applications.v1.applications_pb2 import ServiceHttp
 from holdfast.api.objects import port_grants
 from holdfast.api.objects.port_grants import HostPortKey
 from holdfast.applications.compose import extension
@@ -108,7 +112,7 @@ def add_hosts(reading: ProjectReading) -> None:
         elif flags.is_given:
             settings = _with_flags(reading, settings)
         for name, given in settings.items():
-            services[name] = _served(name, services[name], given)
+            services[name] = _served(reading, name, given)
             reading.flagged[name] = "port" in given
     except _ChoiceError as error:
         reading.refuse("--host", f"{error}{_about_the_others(reading, error.ports)}")
@@ -116,6 +120,9 @@ def add_hosts(reading: ProjectReading) -> None:
             entries = services[port.service].get("ports", ())
             others = [each for each in entries if each["target"] != port.number]
             services[port.service] = services[port.service] | {"ports": others}
+    for name in reading.services:
+        if extension.settings_of(project.services[name]).hosts:
+            services[name] = _served_by_file(reading, name)
     reading.project = replace(project, model=project.model | {"services": services})
 
 
@@ -185,6 +192,7 @@ def _with_flags(reading: ProjectReading, kept: dict[str, Tree]) -> dict[str, Tre
         "issuer": flags.issuer,
         "port": flags.port,
         "health_path": flags.health_path,
+        "passthrough": flags.passthrough,
     }
     settings = kept.get(name, {}) | {key: given[key] for key in given if given[key] is not None}
     settings["redirects"] = [h for h in settings.get("redirects", ()) if h not in flags.hosts]
@@ -271,30 +279,80 @@ def _is_public(entry: Tree) -> bool:
     return not published_ports.is_loopback(entry.get("host_ip", ""))
 
 
-def _served(name: str, service: Tree, given: Tree) -> Tree:
-    """Return a service with hosts. The gateway takes the place of its ports 80 and 443."""
+def _served(reading: ProjectReading, name: str, given: Tree) -> Tree:
+    """Return a service with the hosts and the other settings of the flags."""
+    service, earlier = reading.project.services[name], reading.earlier_service(name).http
     settings, ports = service.get(EXTENSION, {}) | given, _web_ports(name, service)
-    earlier = settings.pop("earlier_port", 0)
-    if not settings.get("port") and earlier in {port.number for port in ports}:
-        settings["port"] = earlier
+    earlier_port = settings.pop("earlier_port", 0)
+    if not settings.get("port") and earlier_port in {port.number for port in ports}:
+        settings["port"] = earlier_port
     if not settings.get("port") and service.keys() & {"ports", "expose"}:
         settings["port"] = _choose_port(name, service, ports)
-    tls_ports = {port.number for port in ports if port.is_tls}
-    if settings.get("port") in tls_ports:
-        settings["passthrough"] = True
-        if settings.get("health_path") or settings.get("issuer") not in (None, ISSUER):
-            problem = f"port {settings['port']} of {name} has its own certificate"
-            advice = "add --port with its HTTP port, or omit --issuer and --health-path"
-            raise _ChoiceError(f"{problem}: {advice}", ports)
+    if earlier.passthrough and settings.get("port") in (earlier.port, *_tls_ports(ports)):
+        settings.setdefault("passthrough", True)
+    is_opened = settings.get("health_path") or settings.get("issuer") not in (None, ISSUER)
+    if settings.get("passthrough") and is_opened:
+        problem = f"{name} gets HTTPS unopened, and has its own certificate"
+        raise _ChoiceError(f"{problem}: add --no-passthrough, or omit --issuer and --health-path")
+    _note_own_https(reading, name, settings, ports)
+    return _without_gateway_ports(service | {EXTENSION: settings}, ports)
+
+
+def _served_by_file(reading: ProjectReading, name: str) -> Tree:
+    """Return a service whose file has its hosts, with the port for its own HTTPS, if any."""
+    service, earlier = reading.project.services[name], reading.earlier_service(name)
+    settings, ports = dict(service[EXTENSION]), _web_ports(name, service)
+    published = [port.number for port in ports if port.is_public and port.published == "443"]
+    if published and not settings.get("port"):
+        is_kept = earlier.http.port in {port.number for port in ports}
+        settings["port"] = earlier.http.port if is_kept else published[0]
+    _note_own_https(reading, name, settings, ports)
     served = service | {EXTENSION: settings}
+    is_bound = any(str(port.hostPort) in _GATEWAY_PORTS for port in earlier.ports)
+    return _without_gateway_ports(served, ports) if published and not is_bound else served
+
+
+def _without_gateway_ports(service: Tree, ports: Sequence[_WebPort]) -> Tree:
+    """Return a service without its ports 80 and 443, if the gateway takes their place."""
     replaced = {port.number for port in ports if port.published in _GATEWAY_PORTS}
-    if settings.get("port") in replaced:
-        served["ports"] = [
-            each
-            for each in service["ports"]
-            if each["target"] not in replaced or each.get("published") not in _GATEWAY_PORTS
-        ]
-    return served
+    if service[EXTENSION].get("port") not in replaced:
+        return service
+    others = [
+        each
+        for each in service["ports"]
+        if each["target"] not in replaced or each.get("published") not in _GATEWAY_PORTS
+    ]
+    return service | {"ports": others}
+
+
+def _tls_ports(ports: Sequence[_WebPort]) -> list[int]:
+    """Return the ports that speak HTTPS. The first entry for each decides."""
+    is_tls = {port.number: port.is_tls for port in reversed(ports)}
+    return [port.number for port in ports if is_tls[port.number]]
+
+
+def _note_own_https(
+    reading: ProjectReading, name: str, settings: Tree, ports: Sequence[_WebPort]
+) -> None:
+    """Record on which port a served service has HTTPS, and on which it answers challenges."""
+    served, earlier = settings.get("port") or 0, reading.earlier_service(name).http
+    was_plain = earlier.port and not (earlier.httpsPort or earlier.passthrough)
+    if was_plain and served in (0, earlier.port) and "passthrough" not in settings:
+        return
+    is_unlisted = all(port.number != served for port in ports)
+    is_passed = bool(settings.get("passthrough"))
+    secure = [served] if is_passed or (is_unlisted and served == 443) else _tls_ports(ports)
+    if not secure:
+        return
+    http = reading.own_https[name] = ServiceHttp(httpsPort=secure[0])
+    if served in secure:
+        plain = [port for port in ports if port.number not in secure]
+        listed = [port.number for port in plain if port.published == "80"]
+        listed += (port.number for port in plain if port.number == 80)
+        http.httpsPort = served
+        # Without passthrough, a server that proves its name on port 443 must fall back to port 80.
+        if listed or not is_passed:
+            http.challengePort = listed[0] if listed else 80
 
 
 def _choose_port(name: str, service: Tree, ports: Sequence[_WebPort]) -> int:

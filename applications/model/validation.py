@@ -599,7 +599,8 @@ def _gateway(
             errors.unique(item_path, host, hosts)
     if http.redirects and "*" in "".join(http.hosts[:1]):
         errors.forbidden(f"{path}.redirects", "the first host is a wildcard")
-    errors.between(f"{path}.port", http.port, 0, 65535)
+    for field in ("port", "httpsPort", "challengePort"):
+        errors.between(f"{path}.{field}", getattr(http, field), 0, 65535)
     errors.name(f"{path}.issuer", http.issuer, "")
     if http.healthPath and not http.healthPath.startswith("/"):
         errors.invalid(f"{path}.healthPath", http.healthPath, 'must start with "/"')

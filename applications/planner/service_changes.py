@@ -64,7 +64,13 @@ _SETTINGS = {
     "update settings": ("update",),
 }
 """The fields of a service by the words for them."""
-_HTTP_SETTINGS = {"port": "port", "issuer": "issuer", "health path": "healthPath"}
+_HTTP_SETTINGS = {
+    "port": "port",
+    "issuer": "issuer",
+    "health path": "healthPath",
+    "passthrough": "passthrough",
+    "port for challenges": "challengePort",
+}
 
 
 def summarize(

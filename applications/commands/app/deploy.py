@@ -65,6 +65,7 @@ class DeployOptions:
     env_file: Path | None
     port: int | None
     health_path: str | None
+    passthrough: bool | None
     replicas: int | None
     update_order: str | None
     issuer: str | None
@@ -99,7 +100,13 @@ class DeployOptions:
         """The flags that say how to serve a project."""
         hosts, redirects = [*dict.fromkeys(self.host)], [*dict.fromkeys(self.redirect)]
         return HostFlags(
-            hosts, redirects, self.service, self.port, self.issuer or None, self.health_path
+            hosts,
+            redirects,
+            self.service,
+            self.port,
+            self.issuer or None,
+            self.health_path,
+            self.passthrough,
         )
 
     @property
@@ -107,6 +114,7 @@ class DeployOptions:
         """The first of the given flags that only a Compose file takes, or ""."""
         given = {
             "--service": self.service,
+            "--passthrough": self.passthrough is not None,
             "--profile": self.profiles,
             "--bind-mounts": self.bind_mounts != "auto",
             "--bind-node": self.bind_nodes,
@@ -186,6 +194,12 @@ class DeployOptions:
 @click.option(
     "--health-path",
     help="Path that must answer while a pod gets requests. By default, / must answer once.",
+)
+@click.option(
+    "--passthrough/--no-passthrough",
+    default=None,
+    help="Pass HTTPS on unopened to a service of the Compose file that has its own certificate. It"
+    " then cannot learn a visitor's address.",
 )
 @click.option("--replicas", type=click.IntRange(1), help="Number of pods. A new site has one.")
 @click.option(
@@ -283,6 +297,11 @@ def _report_choice(spec: ApplicationSpec) -> None:
         advice = "To choose another, add --service and --port"
         if http.passthrough:
             text += ", which gets HTTPS unopened and needs its own certificate"
+            advice = "For it to learn the visitors' addresses, add --no-passthrough"
+        elif http.port and http.port == http.httpsPort:
+            text += (
+                " over HTTPS. It sees the gateway's address, and the visitor's in X-Forwarded-For"
+            )
             advice = "If it serves only plain HTTP, add --port with that port, such as --port 80"
         click.echo(f"{text}. {advice}.", err=True)
 

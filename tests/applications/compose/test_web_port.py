@@ -28,9 +28,15 @@ def described(services, previous=None, policy=UNRESTRICTED, **flags):
     return describe_project(project, files, options)[0].spec
 
 
+def mode(http):
+    """Return "u" for unopened HTTPS or "s" for encrypted requests, and the port for challenges."""
+    letter = "u" if http.passthrough else "s" * (0 < http.port == http.httpsPort)
+    return letter + f"+{http.challengePort}" * bool(http.challengePort)
+
+
 def summary(spec):
     served = [
-        f"{','.join(each.http.hosts)}>{each.name}:{each.http.port}{'s' * each.http.passthrough}"
+        f"{','.join(each.http.hosts)}>{each.name}:{each.http.port}{mode(each.http)}"
         for each in spec.services
         if each.HasField("http")
     ]
@@ -38,6 +44,7 @@ def summary(spec):
 
 
 LOCAL = "127.0.0.1:"
+BOTH = ["80:80", "443:443"]
 CHOICES = [
     ({"a": ["8081:2283"], "db": ["5432:5432"]}, {}, "h>a:2283 5432:5432"),
     ({"a": ["3000:3000", "222:22"]}, {}, "h>a:3000 222:22"),
@@ -69,7 +76,13 @@ CHOICES = [
         "h>shop-web:3000 4:4",
     ),
     ({"proxy": ["80:8080"], "web": ["3:3"]}, {}, "h>proxy:8080 3:3"),
-    ({"proxy": ["80:80", "443:443", "443:443/udp"]}, {}, "h>proxy:443s"),
+    ({"proxy": ["80:80", "443:443", "443:443/udp"]}, {}, "h>proxy:443s+80"),
+    ({"proxy": ["80:8080", "443:8443"]}, {"issuer": "cluster-ca"}, "h>proxy:8443s+8080"),
+    ({"proxy": BOTH}, {"passthrough": True}, "h>proxy:443u+80"),
+    ({"proxy": ["443:443"]}, {"passthrough": True}, "h>proxy:443u"),
+    ({"proxy": ["9:9"]}, {"passthrough": True}, "h>proxy:9u"),
+    ({"proxy": {}}, {"service": "proxy", "port": 443}, "h>proxy:443s+80"),
+    ({"a": [{"target": 8443, "published": "443", "app_protocol": "http"}]}, {}, "h>a:8443"),
     ({"proxy": ["80:80", "443:443"]}, {"port": 80}, "h>proxy:80"),
     ({"a": ["80:80", "81:81"]}, {"port": 81}, "h>a:81 80:80"),
     ({"a": ["1:1"], "b": ["2:2"]}, {"service": "b"}, "h>b:2 1:1"),
@@ -96,7 +109,7 @@ def test_the_choice_lasts(services, flags, expected):
         ({"a": ["9443:9443", "8000:8000"]}, {}, "add --port with one of 9443, 8000"),
         ({"db": ["5432:5432"]}, {}, "no service shows a web port"),
         ({"a": ["1:1"]}, {"service": "b"}, 'there is no service "b", only a'),
-        ({"a": ["443:443"]}, {"issuer": "none"}, "has its own certificate"),
+        ({"a": ["443:443"]}, {"issuer": "none", "passthrough": True}, "has its own certificate"),
         ({"a": {"x-holdfast": {"hosts": ["f"]}}}, {}, "the file has the hosts"),
         ({"a": ["1:1"]}, {"hosts": [], "port": 1}, "--host: it is needed once"),
     ],
@@ -123,6 +136,50 @@ def test_a_doubt_is_refused(services, flags, message):
 def test_a_later_deploy(first, services, flags, expected):
     previous = described({"a": ["1:1"]}, **{"hosts": ["h"]} | first)
     assert summary(described(services, previous, **flags)) == expected
+
+
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [({}, "h>a:443s+80"), ({"port": 80}, "h>a:80"), ({"passthrough": True}, "h>a:443u+80")],
+)
+def test_hosts_in_the_file_are_served_like_those_of_flags(settings, expected):
+    services = {"a": {"ports": BOTH, "x-holdfast": {"hosts": ["h"]} | settings}}
+    spec = described(services, policy=CONFINED)
+    assert summary(spec) == expected
+    assert described(services, spec, CONFINED) == spec
+
+
+def as_in_version_0_5(spec):
+    for service in spec.services:
+        service.http.ClearField("httpsPort")
+        service.http.ClearField("challengePort")
+    return spec
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ({}, "h>a:443u+80"),
+        ({"hosts": ["h"]}, "h>a:443u+80"),
+        ({"passthrough": False}, "h>a:443s+80"),
+        ({"port": 80}, "h>a:80"),
+    ],
+)
+def test_passthrough_stays_until_it_is_ended(flags, expected):
+    previous = as_in_version_0_5(described({"a": BOTH}, hosts=["h"], passthrough=True))
+    spec = described({"a": BOTH}, previous, **flags)
+    assert summary(spec) == expected
+    assert described({"a": BOTH}, spec) == spec
+
+
+@pytest.mark.parametrize(("ports", "port"), [(BOTH, 80), (["9:8443"], 8443)])
+def test_a_port_that_got_plain_http_goes_on_getting_it(ports, port):
+    services = {"a": {"ports": ports, "x-holdfast": {"hosts": ["h"]}}}
+    previous = as_in_version_0_5(described(services))
+    previous.services[0].http.port = port
+    if ports == BOTH:
+        previous.services[0].ports.add(port=443, hostPort=443, protocol="TCP")
+    assert described(services, previous) == previous
 
 
 def test_a_team_learns_what_the_ports_need_that_it_does_not_choose():
