@@ -5,14 +5,18 @@ import hashlib
 import re
 import signal
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 import yaml
 
+from tests.machines.light import public_images
 from tests.machines.namespaces import Namespace
 from tests.support.cluster import HOLDFAST, NODE_ADDRESS, node_address, started_cluster
 from tests.support.command_line import CommandLine, Result
+from tests.support.ingress_world import key_pair
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
@@ -23,6 +27,25 @@ for port in 8080 2222 5432 9000; do httpd -p $$port -h /w; done; exec sleep 1d
 """
 """Every port answers with the variable SAY."""
 ZONE = "/etc/localtime"
+NGINX = """
+user nginx; daemon off; pid /tmp/pid; events {}
+http {
+    %(trust)s
+    server {
+        listen 80;
+        location /.well-known/acme-challenge/ { return 200 proof; }
+        location / { return 301 https://$host$request_uri; }
+    }
+    server { listen 443 ssl default_server; ssl_reject_handshake on; }
+    server {
+        listen 443 ssl; server_name own.test;
+        ssl_certificate /tls.pem; ssl_certificate_key /tls.pem;
+        location / { return 200 "$remote_addr asks $ssl_server_name"; }
+        location /page { return %(page)d page; }
+        location /admin { %(allow)s deny all; }
+    }
+}
+"""
 
 
 class Team(CommandLine):
@@ -62,6 +85,7 @@ class Team(CommandLine):
 def machines():
     """Yield a cluster, and another machine of its node's network."""
     with started_cluster() as lab:
+        lab.holdfast("image", "import", str(public_images.archive("nginx:1.28")))
         outside = Namespace(lab.data_dir.parent.name, "outside")
         outside.make()
         with node_address(lab):
@@ -154,17 +178,62 @@ def test_the_ports_of_an_administrator_are_bound_and_stay_so(machines, tmp_path)
     assert 'a workload of the namespace "default"' in lab.refused("port", "grant", "224", "-n=late")
 
 
-def test_a_service_with_its_own_https_gets_it_unopened(machines, tmp_path):
+def test_a_proxy_with_its_own_https(machines, tmp_path):
     lab, outside = machines
     team = Team(lab, tmp_path / "proxy")
-    record = ["nc", "-ll", "-p", "443", "-e", "sh", "-c", "cat >>/received"]
-    team.write(proxy={"ports": ["80:80", "443:443"], "command": record})
-    team.holdfast("deploy", "--host=own.test")
-    curl = "curl", "-sim2", "--noproxy", "*", "--connect-to", f"::{NODE_ADDRESS}:"
+    (team.folder / "tls.pem").write_bytes(b"".join(key_pair("own.test").values()))
+    mounts = ["./nginx.conf:/etc/nginx/nginx.conf:ro", "./tls.pem:/tls.pem:ro"]
+    proxy = {"image": "nginx:1.28", "command": ["nginx"], "volumes": mounts}
+    proxy |= {"ports": ["80:80", "443:443"], "deploy": {"update_config": {"monitor": "3s"}}}
+    team.write(proxy=proxy)
+    curl = "curl", "-skm2", "--noproxy", "*", "--connect-to", f"::{NODE_ADDRESS}:"
 
-    def has_handshake():
-        outside.attempt(*curl, "https://own.test/")
-        return not team.invoke("app", "exec", "proxy", "grep", "-q", "own.test", "/received").code
+    def configure(trust="set_real_ip_from 0.0.0.0/0;", allow="allow 10.0.0.0/8;", page=200):
+        settings = {"trust": trust, "allow": allow, "page": page}
+        (team.folder / "nginx.conf").write_text(NGINX % settings)
 
-    until(has_handshake, "the client's TLS handshake", poll_s=1)
-    assert "https://own.test/" in outside.run(*curl, "http://own.test/")
+    def expect_page(url, text):
+        until(lambda: text in outside.attempt(*curl, url).stdout, f'"{text}" at {url}', poll_s=1)
+
+    def expect_challenges():
+        for host in ("own.test", "www.own.test"):
+            expect_page(f"http://{host}/.well-known/acme-challenge/token", "proof")
+        assert "location: https://own.test/" in outside.run(*curl, "-i", "http://own.test/")
+
+    deploy = "deploy", "--host=own.test", "--redirect=www.own.test"
+    configure(trust="")
+    assert "set_real_ip_from" in team.refused(*deploy)
+    configure()
+    team.holdfast(*deploy, "--issuer=cluster-ca")
+    expect_page("https://own.test/", "198.51.100.9 asks own.test")
+    expect_page("https://own.test/admin", "403 Forbidden")
+    expect_page("https://own.test/.well-known/acme-challenge/token", "asks own.test")
+    expect_challenges()
+
+    # Only the visitors' requests show this fault, because the home page works.
+    def visit_page(is_over):
+        while not is_over.wait(0.3):
+            outside.attempt(*curl, "https://own.test/page")
+
+    outside.run(*curl, *["https://own.test/page"] * 20)
+    configure(page=500)
+    with ThreadPoolExecutor() as pool:
+        visits = pool.submit(visit_page, is_over := threading.Event())
+        try:
+            assert "answers were errors" in team.refused("deploy")
+        finally:
+            is_over.set()
+        visits.result()
+
+    configure()
+    assert "redirected forever" in team.refused("deploy", "--port=80")
+    expect_page("https://own.test/page", "page")
+
+    configure(allow="")
+    team.holdfast("deploy", "--passthrough", "--issuer=letsencrypt")
+    until(
+        lambda: "issuer: CN=own.test" in outside.attempt(*curl, "-v", "https://own.test/").stderr,
+        "the proxy's own certificate",
+        poll_s=1,
+    )
+    expect_challenges()
