@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.api.advice.recovery_steps import RecoveryStep
 from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
 from holdfast.control.cache.indexes import SERVICE
@@ -273,7 +274,7 @@ def check_target_port(
     """Check a target port against the ports that the pods declare.
 
     A named port must be declared. A number need not be, so it is a likely mistake only if the pods
-    declare other ports.
+    declare other ports. Those of a Compose project declare only some of the ports in its file.
     """
     protocol, target = port.protocol or "TCP", port.targetPort
     declared = [
@@ -301,7 +302,8 @@ def check_target_port(
         )
     else:
         number = target.intVal or port.port
-        if not declared_texts or any(
+        is_known = declared_texts and COMPOSE_PROJECT not in entry.labels
+        if not is_known or any(
             candidate.containerPort == number for ports in usable for candidate in ports
         ):
             return

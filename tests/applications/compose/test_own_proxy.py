@@ -7,6 +7,7 @@ from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway import gateway
 from holdfast.api.objects.first_request import FIRST_REQUEST
 from tests.applications.compose import compiling
+from tests.support.releases import Shop, services
 
 HOSTS = {"hosts": ["a.test"], "redirects": ["www.a.test"]}
 PRIVATE = "location /admin { allow 10.0.0.0/8; deny all; }"
@@ -100,3 +101,11 @@ def test_passthrough_has_no_header_to_trust(tmp_path):
     (tmp_path / "site.conf").write_text(f"set_real_ip_from 0.0.0.0/0; {PRIVATE}")
     with pytest.raises(ApiError, match="--no-passthrough"):
         proxy(tmp_path, {"passthrough": True}, volumes=["./site.conf:/site.conf:ro"])
+
+
+async def test_the_port_for_challenges_is_no_problem():
+    shop, described = await Shop.create(), services()
+    described["web"]["ports"] = ["80:80", "443:443"]
+    await shop.deploy(described)
+    assert (await shop.finish()).phase == "Succeeded"
+    assert not shop.diagnose("services", "web-challenges").problems
