@@ -6,6 +6,8 @@ from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway import gateway
 from holdfast.api.objects.first_request import FIRST_REQUEST
+from holdfast.control.planning.diagnosis import services as service_rule
+from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from tests.applications.compose import compiling
 from tests.support.releases import Shop, services
 
@@ -108,4 +110,7 @@ async def test_the_port_for_challenges_is_no_problem():
     described["web"]["ports"] = ["80:80", "443:443"]
     await shop.deploy(described)
     assert (await shop.finish()).phase == "Succeeded"
-    assert not shop.diagnose("services", "web-challenges").problems
+    context = DiagnosisContext(shop.world.cache, shop.world.now)
+    entry = context.get("services", "default", "web-challenges")
+    pods = [*filter(None, service_rule.selected_pods(context, entry))]
+    assert pods and not service_rule.diagnose_configuration(context, entry, pods).problems
