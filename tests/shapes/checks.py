@@ -73,7 +73,7 @@ def violations(
 ) -> list[str]:
     """Return what is wrong with the last of the releases. The earlier ones have had no fault."""
     return [
-        *_wrong_result(releases, seen.exit_code),
+        *wrong_result(releases, seen.exit_code),
         *_failed_requests(releases[-1], seen),
         *_wrong_versions(_live(releases, seen.exit_code), seen.after),
         *wrong_processes(shape, releases, seen.exit_code, seen.running),
@@ -124,13 +124,13 @@ def _live(releases: Sequence[DrawnRelease], exit_code: int) -> DrawnRelease:
     return next(each for each in reversed(releases[:-1]) if each.kind.is_good)
 
 
-def _wrong_result(releases: Sequence[DrawnRelease], exit_code: int) -> Iterator[str]:
+def wrong_result(releases: Sequence[DrawnRelease], exit_code: int) -> list[str]:
+    """Return a violation if a good release has failed, or a bad one has not."""
     release = releases[-1]
     # An undo that asks for an older database cannot be carried out in full.
     is_downgrade = release.database < max(each.database for each in releases)
     allowed = (0, 1) if is_downgrade else (0,) if release.kind.is_good else (1,)
-    if exit_code not in allowed:
-        yield f"the command exited with {exit_code}"
+    return [] if exit_code in allowed else [f"the command exited with {exit_code}"]
 
 
 def _failed_requests(release: DrawnRelease, seen: ReleaseObservation) -> Iterator[str]:

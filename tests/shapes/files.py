@@ -174,8 +174,8 @@ def _web(shape: ProjectShape, release: DrawnRelease) -> Service:
 
 
 def _health_check(*command: str) -> dict[str, object]:
-    periods = {"interval": "30s", "timeout": "20s", "start_period": "60s", "start_interval": "1s"}
-    return {"test": ["CMD", *command], **periods}
+    # Each check starts a process, so a shorter interval would take much of the suite's time.
+    return {"test": ["CMD", *command], "interval": "6s", "timeout": "20s", "retries": 10}
 
 
 def _database(shape: ProjectShape, release: DrawnRelease) -> Service:

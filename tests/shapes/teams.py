@@ -136,8 +136,9 @@ class _Team:
         with visitors.load() if earlier else contextlib.nullcontext([]) as during:
             code = self._holdfast(*command).code
         tracker.is_releasing = False
-        if code and not earlier:  # There is nothing to visit or to wait for.
-            return ReleaseObservation(code, [], [], tracker.running(), [], tracker.jobs())
+        if checks.wrong_result(releases, code):  # The seed has failed, so do not wait for more.
+            overlaps = tracker.take_overlaps()
+            return ReleaseObservation(code, during, [], tracker.running(), overlaps, tracker.jobs())
         running = []
 
         def is_changing() -> bool:

@@ -19,7 +19,7 @@ from tests.shapes.projects import ProjectShape
 
 REQUEST_S = 90.0
 VISITORS = 2
-PAUSE_S = 0.5
+PAUSE_S = 0.8
 """The time between two visits of one visitor."""
 _CHALLENGE = "/.well-known/acme-challenge/token"
 
