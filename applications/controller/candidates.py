@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.objects import readiness
 from holdfast.applications.model import changes, descriptions, layouts, names, objects, records
-from holdfast.applications.model.records import TASKS, ObjectChange
+from holdfast.applications.model.records import TASKS, ObjectChange, StepPurpose
 from holdfast.applications.model.service_workloads import template_of
 from holdfast.control.cache.indexes import OWNER
 
@@ -39,7 +39,7 @@ class CandidateObject(NamedTuple):
     """The decoded `change.after`."""
     is_written: bool
     is_temporary: bool
-    """Whether it exists only while a release command runs."""
+    """Whether it exists only for one step, as the Job of a release command does."""
     starts_pods: bool
     """Whether it gets pods that it would not get without the release."""
     is_provisional: bool
@@ -76,6 +76,8 @@ class ReleaseCandidate(NamedTuple):
     def subject_of(self, each: CandidateObject, field: str = "") -> str:
         """Return how a message names the part of the description from which an object comes."""
         kind, name = each.change.key
+        if volume := objects.assets_of(each.change.after):
+            return f'the update of the volume "{volume}"'
         if each.is_temporary:
             return f"the release command's {kind.lower()}"
         return self.key_of(each.service, field) if each.service else f"{kind.lower()}/{name}"
@@ -90,7 +92,7 @@ def candidate_of(
     temporary = {
         each.key: each
         for step in record.steps
-        if step.purpose in TASKS
+        if step.purpose in (*TASKS, StepPurpose.ASSETS)
         for each in step.changes
         if each.after is not None and each.key not in written
     }

@@ -43,6 +43,7 @@ from holdfast.applications.model.records import (
     ReleaseRecord,
     StepPurpose,
 )
+from holdfast.applications.model.service_workloads import has_ended
 from holdfast.applications.planner import rollbacks, steps
 from holdfast.control.controllers.reconcile import Decision, WriteAction
 from holdfast.control.controllers.updates import event_about
@@ -54,6 +55,7 @@ from holdfast.control.store.commands import ATOMIC_BYTES_MAX, ATOMIC_WRITES_MAX
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationReleaseStatus
+    from holdfast.api.batch.v1.batch_pb2 import Job
     from holdfast.api.core.v1.core_pb2 import Pod
     from holdfast.applications.controller.evaluation import ReleaseEvaluator
     from holdfast.applications.model.names import ObjectName
@@ -286,9 +288,9 @@ class Execution:
                 break
             if intent is not None:
                 intent = release_writes.in_maintenance(self._view, self._release, intent)
-                intents.append(
-                    release_writes.owned_by(self._release, intent) if is_owned else intent
-                )
+                if is_owned or objects.assets_of(change.after):
+                    intent = release_writes.owned_by(self._release, intent)
+                intents.append(intent)
             status.written += 1
         if len(intents) > 1 or size_bytes <= ATOMIC_BYTES_MAX * 0.9:
             return self._commit(intents, status)
@@ -476,6 +478,10 @@ class Execution:
             status = with_phase(self._status, ReleasePhase.ROLLING_BACK, self._now)
             status.keptServices[:] = keeping
             return self._plan_rollback(status)
+        # The Job goes with the release, so even a later release waits for it.
+        is_restoring = not all(map(has_ended, self._asset_jobs()))
+        if is_restoring and self._now < self._since + ROLLBACK_S:
+            return Decision(requeue_at=self._now + POLL_S)
         if (downgraded or not is_followed) and self._now < self._since + ROLLBACK_S:
             result = self._evaluate(awaited)
             is_over = is_followed or result.is_ready or bool(result.failure)
@@ -483,8 +489,20 @@ class Execution:
                 return Decision(requeue_at=self._now + POLL_S)
         return None
 
+    def _asset_jobs(self) -> list[Job]:
+        """Return the Jobs with which the rollback takes assets back."""
+        awaited = (each for each in self._status.steps[-1].objects if each.awaited)
+        entries = (self._live((each.kind, each.name)) for each in awaited if each.kind == "Job")
+        return [entry.message for entry in entries if entry is not None]
+
     def _end_rollback(self, history: Sequence[ApplicationRelease], rejection: str) -> Decision:
         status = with_phase(self._status, ReleasePhase.FAILED, self._now)
+        status.warnings.extend(
+            f"the assets may still be this release's: see `holdfast why job/{job.metadata.name}"
+            f" -n {self._namespace}`"
+            for job in self._asset_jobs()
+            if not job.status.succeeded
+        )
         # If a policy or a quota rejects the rest, the release ends without it.
         if rejection:
             status.warnings.append(f"the rollback could not be recorded in full: {rejection}")
@@ -572,6 +590,9 @@ class Execution:
 
 
 def _describe_failure(step: PlannedStep, result: StepResult) -> str:
+    if step.purpose is StepPurpose.ASSETS:
+        cause = result.failure.removeprefix(f"job/{step.awaited[0][1]} failed: ")
+        return cause if cause == result.failure else f"the update of the assets failed: {cause}"
     if (task := records.TASKS.get(step.purpose)) is None:
         return result.failure
     cause = result.failure.removeprefix(f"job/{step.awaited[0][1]} failed: ")

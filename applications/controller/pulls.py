@@ -18,7 +18,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.applications.v1.applications_pb2 import (
     ApplicationService,
+    ApplicationSpec,
     HealthSettings,
+    ImageFolder,
     ResolvedImage,
 )
 from holdfast.api.core.v1 import core_pb2 as core
@@ -30,7 +32,7 @@ from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
 from holdfast.api.values import names
 from holdfast.applications.controller import candidates
-from holdfast.applications.model import descriptions, objects
+from holdfast.applications.model import asset_folders, descriptions, objects
 from holdfast.applications.model.http_ports import usual_port
 from holdfast.applications.model.names import TOOLS_IMAGE, ObjectName
 from holdfast.applications.model.users import has_named_user
@@ -144,7 +146,7 @@ class ImagePulls:
         )
 
     def _resolve(self, view: ClusterView, image: _Image, now: float) -> ResolvedImage:
-        request = image.request = image.request or _request_for(view, image)
+        request = image.request = image.request or _request_for(view, self._candidate.spec, image)
         if not image.nodes or not all(_is_ready(view, node) for node in image.nodes):
             image.nodes = _choose_nodes(view, image) or self._wait_for_a_node(image, now)
         self._nodeless_since = None
@@ -244,10 +246,12 @@ def _named_images(workload: Tree | None) -> list[str]:
     ]
 
 
-def _request_for(view: ClusterView, image: _Image) -> ImagePullRequest:
+def _request_for(view: ClusterView, spec: ApplicationSpec, image: _Image) -> ImagePullRequest:
     """Return what a node is sent, which is only what it would get with the pod (I9)."""
     namespace, service = image.pod.metadata.namespace, image.service
     request = ImagePullRequest(namespace=namespace, image=image.name, policy=image.policy)
+    if service is not None:
+        request.folders.extend(asset_folders.paths_to_examine(spec, service))
     if service is not None and has_named_user(service.user):
         request.user = service.user
     elif service is not None:
@@ -313,6 +317,15 @@ def _resolution(service: ApplicationService, pulled: PulledImage, digest: str) -
         volumes=pulled.volumes,
         healthCheck=pulled.health_check,
         healthSettings=timing if timing.ByteSize() else None,
+        folders=[
+            ImageFolder(
+                path=each.path,
+                digest=each.digest or None,
+                hasWebFiles=each.has_web_files or None,
+                hasProgram=each.has_program or None,
+            )
+            for each in pulled.folders[: asset_folders.FOLDERS_MAX]
+        ],
     )
 
 

@@ -453,6 +453,8 @@ def process_of(description: Description, service: str) -> bytes:
     for field in ("checkCommand", "role", "resolvedRole"):
         process.ClearField(field)
     process.ClearField("maxRestarts")  # `up` and `deploy` differ in it.
+    if process.resolvedImage.folders:  # They come with the image, but an older release has none.
+        process.resolvedImage.ClearField("folders")
     own = values_of(description, service)
     values = ServiceValues(
         references=own.references, variables=variables_of(description, service), files=own.files

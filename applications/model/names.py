@@ -21,6 +21,8 @@ PORTS_ANNOTATION = "compose.holdfast.dev/ports"
 """On a Deployment, the TCP ports of `expose` and `ports`, for `holdfast expose`."""
 ONE_OFF_ANNOTATION = "compose.holdfast.dev/one-off"
 """On a pod of `run`, the name that the user has given to its container, or ""."""
+ASSETS_ANNOTATION = "compose.holdfast.dev/assets"
+"""On the Job that updates assets, it names their volume."""
 RELEASE_COMMAND_ANNOTATION = "compose.holdfast.dev/release-command"
 """On a workload that `compose convert` prints, the release command that nothing will run."""
 PROCESS_ANNOTATION = application_labels.PROCESS_ANNOTATION

@@ -19,7 +19,7 @@ from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.release_marks import DESCRIBED, RECREATED_BY, RELEASE
 from holdfast.api.objects.run_states import CONFIG_HASH
 from holdfast.applications.model import records
-from holdfast.applications.model.names import API_VERSIONS, WORKLOADS, ObjectName
+from holdfast.applications.model.names import API_VERSIONS, ASSETS_ANNOTATION, WORKLOADS, ObjectName
 from holdfast.applications.model.records import ObjectChange
 from holdfast.system.structures.sized_caches import sized_cache
 
@@ -165,6 +165,11 @@ def template_of(tree: Tree | None) -> Tree:
     spec = tree["spec"]["jobTemplate"]["spec"] if tree["kind"] == "CronJob" else tree["spec"]
     template: Tree = spec["template"]
     return template
+
+
+def assets_of(tree: Tree | None) -> str:
+    """Return the volume whose assets a Job updates, or "" for any other object."""
+    return annotations_of(tree).get(ASSETS_ANNOTATION, "") if tree and tree["kind"] == "Job" else ""
 
 
 def containers_of(tree: Tree | None) -> list[Tree]:

@@ -97,6 +97,8 @@ class StepPurpose(StrEnum):
     """A backup of the namespace. Its objects are the workloads whose data a command may change."""
     COMMAND = "Command"
     """A release command's Job, and temporary copies of the new configuration for it."""
+    ASSETS = "Assets"
+    """The Job that gives a volume the assets of a new image."""
     STOP = "Stop"
     """The workloads whose volumes the next step gives to others are scaled to 0."""
     ROLLOUT = "Rollout"
@@ -199,7 +201,7 @@ def resource_of(kind: str) -> str:
 def lasting_changes(steps: Iterable[PlannedStep]) -> Iterator[ObjectChange]:
     """Yield the changes that outlast a release, in order."""
     for step in steps:
-        if step.purpose not in (*TASKS, StepPurpose.BACKUP):
+        if step.purpose not in (*TASKS, StepPurpose.ASSETS, StepPurpose.BACKUP):
             yield from step.changes
 
 

@@ -13,6 +13,9 @@ A service gets its role from the first of these that applies:
    from where the code does. If no image is, the visitors' requests lead to the code.
 5. It is data if it writes to a volume that no code writes to, unless it is a web server.
 
+A volume has assets if the code's image has files for browsers at its path, and another service
+serves them or only reads them.
+
 Pure module: no I/O, clock or randomness.
 """
 
@@ -26,7 +29,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.messages import copy_of
 from holdfast.api.values.names import HUB, STORED_IMAGES, image_repository
-from holdfast.applications.model import descriptions, layouts
+from holdfast.applications.model import asset_folders, descriptions, layouts
 from holdfast.applications.model.descriptions import code_of, written_volumes
 
 if TYPE_CHECKING:
@@ -86,7 +89,7 @@ def decide(spec: ApplicationSpec) -> ApplicationRoles:
     for service in spec.services:
         for name in {mount.volume for mount in service.mounts} & users.keys():
             users[name].append(service)
-    uses = {each.name: _use_of(each, users[each.name], roles) for each in spec.volumes}
+    uses = {each.name: _use_of(spec, each, users[each.name], roles) for each in spec.volumes}
     return ApplicationRoles(roles, uses)
 
 
@@ -104,11 +107,15 @@ def store(spec: ApplicationSpec) -> None:
         volume.resolvedUse = decided.volumes[volume.name]
 
 
-def with_roles(spec: ApplicationSpec) -> ApplicationSpec:
-    """Return the spec of a new release, in which the uses follow from its roles and mounts."""
+def with_roles(spec: ApplicationSpec, running: ApplicationSpec) -> ApplicationSpec:
+    """Return the spec of a new release, in which the uses follow from its roles and mounts.
+
+    What evidence has made assets in the `running` spec stays that, also before an image is known.
+    """
     result = copy_of(spec)
+    assets = {e.name for e in running.volumes if e.resolvedUse == VolumeUse.ASSETS and not e.use}
     for volume in result.volumes:
-        volume.ClearField("resolvedUse")
+        volume.resolvedUse = VolumeUse.ASSETS if volume.name in assets else ""
     store(result)
     return result
 
@@ -235,6 +242,7 @@ def _is_public(service: ApplicationService) -> bool:
 
 
 def _use_of(
+    spec: ApplicationSpec,
     volume: ApplicationVolume,
     users: Collection[ApplicationService],
     roles: Mapping[str, ServiceRole],
@@ -245,5 +253,9 @@ def _use_of(
     writers = (each for each in users if volume.name in written_volumes(each))
     if any(roles[each.name] is ServiceRole.DATA for each in writers):
         return VolumeUse.DATA
+    code = {each.name for each in users if roles[each.name] is ServiceRole.CODE}
+    sources = asset_folders.sources_of(spec, volume, code) if code else ()
+    if any(asset_folders.looks_like_assets(spec, volume, each) for each in sources):
+        return VolumeUse.ASSETS
     pods = sum(max(descriptions.replicas_of(each), 1) for each in users)
     return VolumeUse.FILES if pods > 1 or volume.shared else VolumeUse.DATA

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.applications.model import descriptions, objects, renames, stops
 from holdfast.applications.model.names import CLAIM
 from holdfast.applications.model.ownership import variables_key
-from holdfast.applications.planner import guards, orphans, replaced_edits
+from holdfast.applications.planner import assets, guards, orphans, replaced_edits
 from holdfast.applications.planner.inputs import running_spec
 from holdfast.applications.planner.policies import HostCheck
 
@@ -33,6 +33,8 @@ def problems(inputs: PlanInputs, wanted: WantedChanges, *, has_served: bool) -> 
     yield from guards.deleted_volumes(mounting, inputs.observed)
     yield from stops.unmet_dependencies(_starting(inputs, wanted), result, inputs.flags)
     yield from _unsaved_files(inputs, wanted)
+    if checks.unclear_uses:
+        yield from assets.problems(inputs)
     if checks.lost_claims:
         yield from _lost_claims(inputs, wanted)
     hosts = checks.dropped_hosts

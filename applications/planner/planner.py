@@ -11,6 +11,7 @@ A plan is made in these stages, each of which has a module:
 4. `fallbacks` finds the state to which a failure returns.
 5. `checks` refuses what would lose data or a host.
 6. `supervision` decides what the release waits for, and `steps` orders its changes.
+7. `assets` adds the steps that update volumes from new images.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -33,6 +34,7 @@ from holdfast.applications.model import (
 from holdfast.applications.model.ownership import variables_key
 from holdfast.applications.model.records import ReleaseRecord, StepPurpose
 from holdfast.applications.planner import (
+    assets,
     checks,
     compilation,
     fallbacks,
@@ -130,7 +132,7 @@ def plan(
         policy.requested,
         allows_detach=policy.allows_detach,
     )
-    description = description._replace(spec=roles.with_roles(volumes.spec))
+    description = description._replace(spec=roles.with_roles(volumes.spec, running_spec(basis)))
     released = released_variables(basis)
     if policy.gives_variables_to_code:
         description = stored_variables.given_to_code(description, released)
@@ -235,6 +237,7 @@ def _record(
     )
     release, selected = (inputs.release, number), inputs.policy.selected
     ordered = steps.in_order(record, selected, supervised.changes, supervised.awaited, release)
+    ordered = assets.with_updates(inputs, record, ordered)
     ordered = handovers.with_stops([*migrated.steps, *ordered])
     return record._replace(steps=ordered if supervised.waits else [*map(_without_waits, ordered)])
 

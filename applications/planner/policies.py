@@ -107,6 +107,8 @@ class CheckPolicy:
     """Whether a workload must not gain a claim that no longer exists."""
     removed_services: bool = False
     """Whether it must not remove a service, once the application has served."""
+    unclear_uses: bool = False
+    """Whether a volume that may have assets needs a stated use once the image's files change."""
     known_services: Collection[str] | None = None
     """The services in the author's files. No service may begin to write to a volume that another
     one, an orphan, needs for itself. It is None if the request does not come from files."""
@@ -161,6 +163,8 @@ class ReleasePolicy:
     """Whether a claim that was deleted is created again, empty, if a workload mounts it."""
     prunes_unrecorded: bool = False
     """Whether it also deletes the undescribed objects of releases whose records are gone."""
+    updates_assets: bool = True
+    """Whether a volume of assets gets the files of a new image."""
     repeats_jobs: bool = False
     """Whether the finished Jobs of restated services run again, even if nothing has changed."""
 

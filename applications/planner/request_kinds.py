@@ -95,6 +95,7 @@ def deploy(request: ApplicationReleaseSpec, description: Description) -> Release
         checks=CheckPolicy(
             dropped_hosts=HostCheck.NEVER if options.allowHostRemoval else HostCheck.IF_SERVED,
             removed_services=not options.allowServiceRemoval,
+            unclear_uses=True,
             known_services=transitions.known_services(request),
             blanked_values=True,
             missing_values=True,
@@ -159,8 +160,11 @@ def compose_up(policy: ReleasePolicy, spec: ApplicationSpec) -> ReleasePolicy:
         services=services,
         auto_rollback=None if policy.auto_rollback is None else has_command,
         repeats_jobs=True,
+        updates_assets=False,
         # It keeps orphans unless it is told not to, and a missing value is empty.
-        checks=replace(policy.checks, removed_services=False, missing_values=False),
+        checks=replace(
+            policy.checks, removed_services=False, unclear_uses=False, missing_values=False
+        ),
         watch=WatchPolicy.ALWAYS if has_command else WatchPolicy.IF_ASKED,
     )
 
@@ -175,6 +179,7 @@ def adoption(policy: ReleasePolicy) -> ReleasePolicy:
         gives_variables_to_code=False,
         warns_of_unused_variables=False,
         adopts_objects=True,
+        updates_assets=False,
         prunes_unrecorded=False,
         watch=WatchPolicy.NEVER,
     )
@@ -182,7 +187,7 @@ def adoption(policy: ReleasePolicy) -> ReleasePolicy:
 
 def data_restore(policy: ReleasePolicy) -> ReleasePolicy:
     """Return a policy for the release of `app undo --restore-data`, which must start no pod."""
-    return replace(policy, restores_data=True)
+    return replace(policy, restores_data=True, updates_assets=False)
 
 
 def _common_policy(

@@ -29,7 +29,7 @@ from holdfast.applications.model.records import (
     StepPurpose,
 )
 from holdfast.applications.model.roles import ServiceRole
-from holdfast.applications.planner import compilation, transitions
+from holdfast.applications.planner import assets, compilation, transitions
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationService
@@ -185,7 +185,9 @@ def plan_rollback(
             after = objects.annotated(after, {RELEASE: release.metadata.name})
         reverted.append(ObjectChange(*key, live.get(key), after, after))
     awaited = [each.key for each in reverted if each.kind == "Deployment" and each.after]
-    step = PlannedStep(StepPurpose.ROLLOUT, "the release has failed", reverted, awaited)
+    jobs = [*assets.restoring_jobs(record, status.failedStep, trees, live)]
+    awaited += (each.key for each in jobs)
+    step = PlannedStep(StepPurpose.ROLLOUT, "the release has failed", [*jobs, *reverted], awaited)
     return RollbackPlan(handovers.with_stops([step]), fallback)
 
 

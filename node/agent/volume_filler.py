@@ -185,7 +185,10 @@ class _PodFill:
             taken = await self._when_free(work, volume)
         if taken:
             listed = phrases.join_first([ascii(name)[1:-1] for name in taken], 5)
-            message = f"{path} keeps what a program has written in place of the image's {listed}"
+            message = (
+                f"the volume at {path} keeps its own {listed}, which a program may have written."
+                " Delete what should come from the image with the next release"
+            )
             self._report("Warning", ASSETS_KEPT, message)
 
     async def _earlier_files(self, name: str, path: str) -> image_folders.FolderListing | None:

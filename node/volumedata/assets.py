@@ -27,7 +27,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from holdfast.node.volumedata import fills, image_folders, inodes, tree_copies
-from holdfast.node.volumedata.image_folders import DIRECTORY, FolderEntry, FolderListing
+from holdfast.node.volumedata.image_folders import DIRECTORY, FolderListing, ImageEntry
 from holdfast.node.volumedata.tree_copies import TreeCopier
 
 ATTRIBUTE = "user.holdfast.assets"
@@ -124,11 +124,11 @@ class _Update:
             with _unless_changed(), _opened_parent(self._volume, f"{path}/") as directory:
                 tree_copies.sync(directory)
 
-    def _origin_of(self, parent: int, handle: int, path: str) -> FolderEntry | None:
+    def _origin_of(self, parent: int, handle: int, path: str) -> ImageEntry | None:
         """Return as what an image had an entry, and record that. None means it is a program's."""
         self._copier.check()
         content, _, access = _attribute(*_record_of(parent, handle, path)).partition(" ")
-        recorded = [FolderEntry(content, access)] if content else []
+        recorded = [ImageEntry(content, access)] if content else []
         candidates = [*recorded, *(image[path] for image in self._images if path in image)]
         present = image_folders.content_of(handle, self._copier.check) if candidates else ""
         origin = next((each for each in candidates if each.content == present), None)

@@ -26,7 +26,7 @@ DEPTH_MAX = 64
 DIRECTORY = "directory"
 
 
-class FolderEntry(NamedTuple):
+class ImageEntry(NamedTuple):
     """A file, a symlink or a directory. Its times do not count, since each build has others."""
 
     content: str
@@ -35,7 +35,7 @@ class FolderEntry(NamedTuple):
     """Its owner, group and mode."""
 
 
-FolderListing = dict[str, FolderEntry]
+FolderListing = dict[str, ImageEntry]
 """Entries by their relative paths. A directory comes before what it has."""
 
 
@@ -72,7 +72,7 @@ def read(root: Path, path: str, check: Callable[[], None] = lambda: None) -> Fol
                     raise OSError(errno.EFBIG, f"the image has over {limit} there")
                 if content := content_of(handle, check):
                     access = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
-                    listing[prefix + name] = FolderEntry(content, access)
+                    listing[prefix + name] = ImageEntry(content, access)
                 if content == DIRECTORY:
                     add(handle, f"{prefix}{name}/")
 

@@ -126,7 +126,8 @@ class TreeCopier:
         if stat.S_ISDIR(status.st_mode):
             os.mkdir(name, 0o700, dir_fd=parent)
             with opened_directory(name, parent) as copy:
-                for child in names_in(source) if links is not None else ():
+                children = [] if links is None else names_in(source)
+                for child in children:
                     with inodes.opened(Path(child), parent=source) as handle:
                         self._copy_entry(handle, copy, child, links, depth + 1)
                 self._finish(copy, status)

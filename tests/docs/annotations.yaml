@@ -223,6 +223,7 @@ sections:
       compose.holdfast.dev/one-off: Pod | `run` has made it. The value is that of `--name`, or empty.
       compose.holdfast.dev/built-as: Deployment, Job | The name in the Compose file for which each built image stands. Only 0.4.0 wrote it.
       compose.holdfast.dev/release-command: Workload | Its [release command](../guides/deploy.md#releases), in the output of `compose convert`.
+      compose.holdfast.dev/assets: Job | The volume whose [assets](compose-volumes.md#assets) it updates.
       compose.holdfast.dev/process: A site's pod template | Its process type.
       compose.holdfast.dev/procfile compose.holdfast.dev/backup: A site's Deployment | Its Procfile, and whether it has `--backup`. Only 0.4.0 wrote them.
       compose.holdfast.dev/image-digest: Pod template | The digests of the images whose names cannot include one, such as imported ones.

@@ -16,6 +16,7 @@ import click
 
 from holdfast.api import kinds
 from holdfast.api.errors import ApiError, Reason, tolerating
+from holdfast.api.objects.pods.volume_fills import ASSETS_KEPT
 from holdfast.api.objects.rollouts import OLD_POD_STOPPING
 from holdfast.api.rpc.v1.log_search_pb2 import LogSearchRequest
 from holdfast.applications.commands.releases import release_display, release_text
@@ -300,6 +301,8 @@ class ReleaseFollower:
     async def _begin(self, step: ReleaseStep) -> None:
         if step.purpose == StepPurpose.BACKUP:
             self._progress.note(f"taking the backup {self.release.status.backup}")
+        elif step.purpose == StepPurpose.ASSETS:
+            self._progress.note(step.cause)
         if (task := records.TASKS.get(step.purpose)) is None:
             await self._find_stopped(step)
             return
@@ -326,7 +329,20 @@ class ReleaseFollower:
             deployments = (each for each in report.workloads if each.kind == "Deployment")
             self._stopped = {(each.kind, each.name) for each in deployments if each.is_stopped}
 
+    async def _report_kept_files(self, job: str) -> None:
+        """Repeat what nodes have said about files that hide the assets of a Job."""
+        since, fields = self.release.metadata.creationTimestamp.seconds, f"reason={ASSETS_KEPT}"
+        with tolerating(*TRANSIENT, Reason.FORBIDDEN):
+            found = await self._client.list("events", self._application.namespace, fields=fields)
+            for event in found.objects:
+                # The name of a Job's pod may have lost the end of the Job's.
+                pod = event.involvedObject.name[:-6]
+                if event.lastTimestamp.seconds >= since and job.startswith(pod):
+                    self._note_once(f"Warning: {escapes.printable(event.message)}")
+
     async def _end(self, step: ReleaseStep) -> None:
+        if step.purpose == StepPurpose.ASSETS:
+            await self._report_kept_files(step.objects[0].name)
         if step.purpose in records.TASKS and self._log is not None:
             await self._log.finish()
             self._log = None

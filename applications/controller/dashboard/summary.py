@@ -37,6 +37,7 @@ _STEPS: dict[str, str] = {
     StepPurpose.BACKUP: "backing up the namespace",
     StepPurpose.STOP: "stopping the pods whose volumes go to others",
     StepPurpose.COMMAND: "running the release command",
+    StepPurpose.ASSETS: "updating the assets",
     StepPurpose.ROLLOUT: "starting the new pods",
     StepPurpose.CHECK: "running the check",
 }

@@ -61,6 +61,8 @@ FINAL = {tracking.SUCCESS: "Complete", tracking.FAILURE: "Failed"}
 class JobBackoff(NamedTuple):
     """A Job's pod failures since its last success."""
 
+    uid: str
+    """That of the Job. One that replaces it at once has the same key, but no failures."""
     number: int = 0
     """How many pods have failed since the last success."""
     last: int = 0
@@ -135,7 +137,7 @@ class JobController:
         snapshot = JobSnapshot(job, self._tally.groups_of(uid), uncounted, list_pods, now)
         count_result = tracking.count(snapshot)
         if count_result.pods:
-            self._record_failures(key, count_result.pods)
+            self._record_failures(key, job, count_result.pods)
             actions = [
                 _write_status(job, count_result.status),
                 *(WriteAction(_remove_tracking_finalizer(e)) for e in count_result.pods),
@@ -203,7 +205,7 @@ class JobController:
         """Create and delete pods so that the desired number is active."""
         job = snapshot.job
         pending_events = _sync_suspended(owner, status, job.spec.suspend, snapshot.now)
-        not_before = self._failures.get(key, JobBackoff()).not_before
+        not_before = self._backoff_of(key, job).not_before
         can_create = accepts_new_objects(view, job.metadata.namespace)
         limit = owner.creations_max(CREATIONS_MAX if snapshot.indexed else WRITES_MAX - 1)
         steps = parallelism.next_steps(snapshot, not_before, limit if can_create else 0)
@@ -226,9 +228,15 @@ class JobController:
         due = [at for at in (steps.requeue_at, completion.deadline(snapshot)) if at is not None]
         return Decision(actions, min(due, default=None), pending_events)
 
-    def _record_failures(self, key: ReconcileKey, finished: Iterable[CacheEntry]) -> None:
+    def _backoff_of(self, key: ReconcileKey, job: batch.Job) -> JobBackoff:
+        backoff, uid = self._failures.get(key), job.metadata.uid
+        return backoff if backoff and backoff.uid == uid else JobBackoff(uid)
+
+    def _record_failures(
+        self, key: ReconcileKey, job: batch.Job, finished: Iterable[CacheEntry]
+    ) -> None:
         """Update the Job's count of failures since its last success."""
-        backoff = self._failures.get(key, JobBackoff())
+        backoff = self._backoff_of(key, job)
         failure_count, last_failure_at = backoff.number, backoff.last
         new_pods = [
             entry.message for entry in finished if entry.message.metadata.uid not in backoff.counted
@@ -239,7 +247,7 @@ class JobController:
                 (failure_count + 1, pods.ended_at(pod)) if failed else (0, 0)
             )
         uids = frozenset(entry.message.metadata.uid for entry in finished)
-        self._failures[key] = JobBackoff(failure_count, last_failure_at, uids)
+        self._failures[key] = JobBackoff(backoff.uid, failure_count, last_failure_at, uids)
 
 
 def _end_without_counting(
