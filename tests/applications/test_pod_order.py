@@ -8,7 +8,7 @@ import pytest
 
 from holdfast.api.objects import readiness, rollouts
 from holdfast.applications.commands.releases.release_text import plan_lines
-from tests.applications.test_port_waits import ObservedShop
+from tests.applications.observed import ObservedShop
 from tests.applications.watched import DATA, service, site
 from tests.support.releases import Shop, describe
 
