@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 DECLARED = "holdfast.dev/declared-ports"
 """On a Deployment: the ports that its service or else its image declares, or `NO_WAIT`."""
 NO_WAIT = "unchecked"
+EXPECTED = "holdfast.dev/expects-port"
+"""On a Deployment: "true" if even its first pod is to listen, because it is a database."""
 OBSERVED = "holdfast.dev/observed-ports"
 """On a ReplicaSet: the ports on which its ready pods last listened. It is empty for none."""
 AWAITED = "holdfast.dev/awaited-ports"
@@ -50,6 +52,8 @@ class PortWaitKind(StrEnum):
     """An earlier revision did. The wait ends with the pod, which the rollout's deadline fails."""
     UNCHANGED = "Unchanged"
     """Other pods of the same revision did."""
+    FIRST = "First"
+    """It is the first pod of a database, which declares a port and has no health check."""
     INITIALIZING = "Initializing"
     """It declares a port, and its health check may pass against a database's temporary server.
 
@@ -60,6 +64,7 @@ class PortWaitKind(StrEnum):
 _LIMITS_S = {
     PortWaitKind.CHANGED: math.inf,
     PortWaitKind.UNCHANGED: 300.0,
+    PortWaitKind.FIRST: 120.0,
     PortWaitKind.INITIALIZING: 60.0,
 }
 
@@ -107,7 +112,8 @@ class PortWait(NamedTuple):
             return "accepts only local connections, as a database does while it creates its files"
         missing = [str(port) for port in self.ports if port not in listeners.ports]
         where = f"port{'s' * (len(missing) > 1)} {phrases.join_first(missing, _SHOWN_MAX)}"
-        text = f"does not listen on {where if missing else 'a port'} as earlier pods did"
+        when = "yet" if self.kind is PortWaitKind.FIRST else "as earlier pods did"
+        text = f"does not listen on {where if missing else 'a port'} {when}"
         others = sorted({host_port(str(address), port) for address, port in listeners.tcp})
         return f"{text}, only on {phrases.join_first(others, _SHOWN_MAX)}" if others else text
 

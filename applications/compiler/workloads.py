@@ -42,6 +42,7 @@ from holdfast.applications.model.descriptions import (
     ReleaseTask,
     ServiceMode,
 )
+from holdfast.applications.model.roles import ServiceRole
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -192,6 +193,8 @@ def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> 
         annotations[STABLE_HOSTNAMES] = "true"
         if listening_ports.is_observed(template) and (declared := _declared_ports(members)):
             annotations[listening_ports.DECLARED] = declared
+            if pod.compilation.facts.rolls_back and pod.service.resolvedRole == ServiceRole.DATA:
+                annotations[listening_ports.EXPECTED] = "true"
     sources = [volume.volumeSource for volume in template.spec.volumes]
     has_files = any(each.HasField("secret") or each.HasField("configMap") for each in sources)
     if pod.layout.variables_holder:

@@ -1,6 +1,7 @@
 """Remembers on which ports a Compose service listens, and decides what its new pods wait for.
 
 A declared port alone is no reason to wait, because a worker often shares the image of a server.
+Only a deployed database is expected to listen from the start, since a migration needs it.
 `api.objects.listening_ports` describes the marks.
 
 Pure module: no I/O, clock or randomness.
@@ -89,6 +90,8 @@ def wait_for(view: ClusterView, deployment: Deployment, replica_set: ReplicaSet)
             kind = PortWaitKind.UNCHANGED if source is replica_set else PortWaitKind.CHANGED
             return PortWait(kind, tuple(port for port in observed if port in declared))
     is_checked = template.spec.containers[0].HasField("readinessProbe")
+    if listening_ports.EXPECTED in annotations and source is None and not is_checked:
+        return PortWait(PortWaitKind.FIRST)
     return PortWait(PortWaitKind.INITIALIZING) if declared and is_checked else None
 
 

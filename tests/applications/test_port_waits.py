@@ -51,6 +51,14 @@ async def test_a_first_pod_and_one_of_compose_up_doubt_only_their_health_check(
     assert await shop.release("db:2", settings, rolls_back=False) == mark
 
 
+@pytest.mark.parametrize(("rolls_back", "mark"), [(True, "First:"), (False, None)])
+async def test_a_first_database_without_a_health_check_must_listen_before_a_migration(
+    rolls_back: bool, mark: str | None
+) -> None:
+    shop, database = await ObservedShop.create(), {"expose": [5432], **STOP_FIRST}
+    assert await shop.release("postgres:18", database, rolls_back=rolls_back) == mark
+
+
 async def test_the_record_outlives_the_pod_and_the_leader() -> None:
     shop = await ObservedShop.create()
     await shop.release("app:1", {"expose": [9000]})

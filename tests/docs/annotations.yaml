@@ -195,6 +195,7 @@ sections:
       stable-addresses: Pod template | It was restarted once, to drop the addresses of pods from before 0.5.0.
       declared-ports: Deployment | The ports that its Compose service [declares](compose.md#when-a-new-pod-is-ready), or `unchecked`.
       observed-ports: ReplicaSet | The ports on which its ready pods last listened.
+      expects-port: Deployment | It is a database, so [even its first pod](compose.md#when-a-new-pod-is-ready) waits until it listens.
       awaited-ports: Pod | Why it is not ready before it listens, and on which ports.
       held-since: EndpointSlice | Since when new connections [wait for a replacement](services.md#during-a-replacement), in Unix milliseconds.
       allocated-addresses: Service | The addresses that `stable-address` has allocated.

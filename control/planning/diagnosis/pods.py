@@ -372,7 +372,11 @@ def _add_container_hints(
         and (wait := listening_ports.wait_of(pod))
         and listening_ports.obstacle(pod, status.name)
     ):
-        hints = [] if wait.kind is PortWaitKind.INITIALIZING else [_PORT_WAIT_HINT]
+        hints = (
+            []
+            if wait.kind in (PortWaitKind.FIRST, PortWaitKind.INITIALIZING)
+            else [_PORT_WAIT_HINT]
+        )
     if probe and not (failed and termination.reason == "OOMKilled"):
         hints = hints or [_FATAL_PROBE_HINT]
     elif failed:
