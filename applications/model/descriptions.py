@@ -186,6 +186,11 @@ def code_of(spec: ApplicationSpec, service: ApplicationService) -> str:
     return layouts.of(spec).code or service.build.code or service.image
 
 
+def image_of(service: ApplicationService) -> tuple[str, str]:
+    """Return the name and the digest of a service's image."""
+    return service.image, service.resolvedImage.digest
+
+
 def written_volumes(service: ApplicationService) -> set[str]:
     """Return the volumes that a service mounts for writing."""
     return {mount.volume for mount in service.mounts if mount.volume and not mount.readOnly}

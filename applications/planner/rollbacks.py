@@ -22,6 +22,7 @@ from holdfast.applications.model import (
     stored_variables,
 )
 from holdfast.applications.model.changes import DescribedObject
+from holdfast.applications.model.descriptions import image_of
 from holdfast.applications.model.records import (
     ObjectChange,
     PlannedStep,
@@ -72,11 +73,7 @@ def keepable_services(record: ReleaseRecord) -> frozenset[str]:
 
 
 def _process_of(service: ApplicationService) -> object:
-    return _image_of(service), [*service.entrypoint], [*service.command]
-
-
-def _image_of(service: ApplicationService) -> tuple[str, str]:
-    return service.image, service.resolvedImage.digest
+    return image_of(service), [*service.entrypoint], [*service.command]
 
 
 def kept_services(record: ReleaseRecord, ready: Collection[str]) -> list[str]:
@@ -89,13 +86,13 @@ def kept_services(record: ReleaseRecord, ready: Collection[str]) -> list[str]:
         return []
     fallback, spec = record.fallback.description.spec, record.description.spec
     renamed = renames.predecessors(fallback, spec)
-    earlier = {service.name: _image_of(service) for service in fallback.services}
+    earlier = {service.name: image_of(service) for service in fallback.services}
     served = {each.image for each in spec.services if each.HasField("http") or each.routes}
     returning = {
         each.image
         for each in spec.services
         if each.image in served and each.name not in ready
-        if earlier.get(renamed.get(each.name, each.name)) not in (None, _image_of(each))
+        if earlier.get(renamed.get(each.name, each.name)) not in (None, image_of(each))
     }
     return sorted(s.name for s in spec.services if s.name in ready and s.image not in returning)
 

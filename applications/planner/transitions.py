@@ -38,7 +38,7 @@ from holdfast.applications.model import (
 from holdfast.applications.model.descriptions import Description, VolumeOrigin, adopt_volumes
 from holdfast.applications.model.records import ReleaseBasis
 from holdfast.applications.model.renames import predecessors
-from holdfast.applications.planner.undo import undone
+from holdfast.applications.planner.undo import undone, upgraded_data
 
 if TYPE_CHECKING:
     from holdfast.applications.model.observation import ObservedApplication
@@ -332,13 +332,23 @@ def _undone(
     earlier = basis.target.description
     renamed = predecessors(previous.spec, earlier.spec)
     description, kept = undone(request, basis.history, earlier, previous, renamed)
+    upgraded = []
+    if current and records.has_served(current) and not request.options.restoresData:
+        upgraded = upgraded_data(earlier.spec, previous.spec, renamed)
+    if upgraded:
+        description = with_kept_images(description, previous, upgraded)
+    warnings = [
+        f"{name} keeps its image and command, because it has used its data with them. To go back"
+        " anyway, deploy the earlier ones"
+        for name in upgraded
+    ]
     running = {each.name: (each.image, each.resolvedImage) for each in previous.spec.services}
     unresolved = [
         service.name
         for service in description.spec.services
         if running.get(service.name) != (service.image, service.resolvedImage)
     ]
-    return NextDescription(description, unresolved=unresolved, kept=kept)
+    return NextDescription(description, warnings, unresolved, kept)
 
 
 def with_kept_images(

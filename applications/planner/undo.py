@@ -1,8 +1,8 @@
 """Decide which description an undo returns to.
 
-An undo takes back code. What was stored or set since stays, and so do the hosts that were added,
-unless the request says otherwise. No password returns unasked, because the earlier one may no
-longer work.
+An undo takes back code. What was stored or set since stays, and so do the hosts that were added
+and the image of a database, unless the request says otherwise. No password returns unasked, because
+the earlier one may no longer work.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.errors import ApiError, Reason
 from holdfast.applications.model import descriptions, layouts, overrides, records, stored_variables
 from holdfast.applications.model.descriptions import Description
+from holdfast.applications.model.roles import ServiceRole
 from holdfast.applications.model.stored_variables import is_secret
 from holdfast.applications.model.variable_uses import is_referred
 from holdfast.applications.planner import kept_hosts
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
         ApplicationRelease,
         ApplicationReleaseSpec,
+        ApplicationSpec,
     )
 
 KEEP, RESTORE = "Keep", "Restore"
@@ -92,6 +94,30 @@ def undone(
     if kept and since and has_no_code and not request.options.restoresData:
         raise _nothing_to_undo(history, number, "variables", kept)
     return UndoneDescription(description, kept)
+
+
+def upgraded_data(
+    earlier: ApplicationSpec, current: ApplicationSpec, renamed: Mapping[str, str]
+) -> list[str]:
+    """Return the present names of the services that keep their images, although the code returns.
+
+    The earlier image of a service with data may refuse its files, which would fail the whole undo.
+    If no code returns, the user can only mean that image, so it is tried.
+    """
+    if _code_images(earlier) == _code_images(current):
+        return []
+    former = {renamed.get(each.name, each.name): each for each in earlier.services}
+    return [
+        service.name
+        for service in current.services
+        if service.resolvedRole == ServiceRole.DATA and (old := former.get(service.name))
+        if descriptions.image_of(old) != descriptions.image_of(service)
+        if descriptions.written_volumes(old) & descriptions.written_volumes(service)
+    ]
+
+
+def _code_images(spec: ApplicationSpec) -> set[tuple[str, str]]:
+    return {descriptions.image_of(s) for s in spec.services if s.resolvedRole == ServiceRole.CODE}
 
 
 def _is_kept(release: ApplicationRelease) -> bool:

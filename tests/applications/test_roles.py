@@ -227,3 +227,27 @@ async def test_the_newer_image_returns_if_the_older_cannot_open_the_data(crashes
     assert (status.phase, shop.images("db")) == ("Failed", [image])
     assert shop.application.spec.services[0].image == image
     assert any("keeps its new image" in each for each in status.warnings) == (image == "db:2")
+
+
+@pytest.mark.parametrize(
+    ("code", "volume", "options", "image"),
+    [
+        pytest.param("app:2", "data", {}, "db:2", id="it takes back code"),
+        pytest.param("app:1", "data", {}, "db:1", id="it is about the database"),
+        pytest.param("app:2", "data", {"restoresData": True}, "db:1", id="the data goes back"),
+        pytest.param("app:2", "other", {"allowDetach": True}, "db:1", id="the volume goes back"),
+    ],
+)
+async def test_an_undo_of_code_leaves_the_image_that_has_used_the_data(
+    code, volume, options, image
+):
+    shop, volumes = await Shop.create(), {"data": None, "other": None}
+    for web, db, name in (("app:1", "db:1", "data"), (code, "db:2", volume)):
+        described = {"web": site(web), "db": service(db, volumes=[f"{name}:/data"])}
+        await shop.deploy(describe(described, volumes=volumes), allowDetach=True)
+        await shop.finish()
+    await shop.undo(**options)
+    status = await shop.finish()
+    assert status.phase == "Succeeded"
+    assert {s.name: s.image for s in status.spec.services} == {"web": "app:1", "db": image}
+    assert any("db keeps" in each for each in status.warnings) == (image == "db:2")

@@ -173,6 +173,9 @@ class Expectation:
         """Take the start of a release. `has_served` says that the one before it was all ready."""
         wanted = self._wanted_by(command)
         assert wanted is not None, f"what must be refused is released: {command}"
+        is_undo_of_code = command.verb == "undo" and wanted.code != self.state.code
+        if is_undo_of_code and (has_served or self.number in self.served):
+            wanted = wanted._replace(database=self.state.database)
         if has_served:
             self.served[self.number] = self.state
             undos = (each for each in self.unconfirmed if each.verb == "undo")
