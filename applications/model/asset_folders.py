@@ -138,12 +138,13 @@ def _is_entrance(service: ApplicationService) -> bool:
     return is_published or descriptions.is_served(service)
 
 
-def _rank(source: SourceMount) -> tuple[bool, bool, bool, bool, str]:
+def _rank(source: SourceMount) -> tuple[bool, bool, bool, bool, bool, str]:
     service, mount = source
     return (
         source.is_empty,
         mount.readOnly,
         _is_entrance(service),
         not source.has_files,
+        not descriptions.is_lasting(service),  # The files would come before a migration's Job.
         service.name,
     )

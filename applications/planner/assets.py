@@ -41,12 +41,12 @@ def with_updates(
     spec, running, result = inputs.spec, running_spec(inputs.basis), [*steps]
     current = [running, *([record.fallback.description.spec] if record.fallback else ())]
     created = {each.key for each in records.lasting_changes(steps) if each.before is None}
+    planned = {**inputs.live, **{each.key: each.after for each in records.lasting_changes(steps)}}
     for source in _asset_sources(spec):
         key, volume = descriptions.workload_of(spec, source.service), source.mount.volume
         old = _counterpart(running, source)
         is_current = old and _image_of(old) == _image_of(source) and volume in _assets(running)
-        planned = (each for each in records.lasting_changes(steps) if each.key == key)
-        workload = next((each.after for each in planned), inputs.live.get(key))
+        workload = _workload_in(record, key, planned)
         is_new = (CLAIM, volume) in created
         is_needed = asset_folders.has_rival(spec, source) if is_new else not is_current
         if workload is None or not is_needed:
@@ -78,7 +78,7 @@ def restoring_jobs(
         if (source := _counterpart(earlier, failed)) is None:
             continue
         key = descriptions.workload_of(earlier, source.service)
-        workload, present = trees.get(key, live.get(key)), live.get(key)
+        workload, present = _workload_in(record.fallback, key, {**live, **trees}), live.get(key)
         is_changed = present is not None and _images_in(workload) != _images_in(present)
         if workload is not None and (is_changed or asset_jobs.job_name(failed.mount) in begun):
             yield _job(earlier, source, workload, _earlier_images([spec], source))
@@ -109,6 +109,14 @@ def problems(inputs: PlanInputs) -> Iterator[str]:
                     " release should update them, or"
                     f" `x-holdfast: {{use: {volume.resolvedUse.lower()}}}` to leave it as it is."
                 )
+
+
+def _workload_in(
+    record: ReleaseRecord, key: ObjectName, trees: Mapping[ObjectName, Tree | None]
+) -> Tree | None:
+    """Return a record's workload. The Job in `trees` stays as it ran after a rollback or undo."""
+    described = record.objects.get(key)
+    return described.tree if described and key[0] == "Job" else trees.get(key)
 
 
 def _assets(spec: ApplicationSpec) -> dict[str, ApplicationVolume]:

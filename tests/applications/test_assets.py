@@ -6,6 +6,7 @@ from holdfast.api.objects import readiness
 from holdfast.api.objects.pods import volume_fills
 from holdfast.api.objects.pods.runtime_options import FILL_VOLUMES
 from holdfast.api.rpc.v1.image_pulls_pb2 import PulledFolder, PulledImage
+from holdfast.applications.model import records
 from tests.support.releases import Shop, describe
 
 MOUNT = "data:/public"
@@ -206,3 +207,36 @@ async def test_assets_that_no_image_could_fill_are_refused():
     services = {"app": {"image": "app:1", "volumes": [f"{MOUNT}:nocopy"]}}
     await shop.deploy(describe(services, volumes={"data": {"x-holdfast": {"use": "assets"}}}))
     assert "needs a volume of the cluster" in (await shop.finish()).message
+
+
+def with_job(image: str, *, app_mounts: bool):
+    """Return a project whose Job, which comes first by its name, mounts the assets."""
+    code = {"image": image, "x-holdfast": {"role": "code"}}
+    job = code | {"volumes": [MOUNT], "deploy": {"mode": "replicated-job"}}
+    app = code | {"restart": "always", "volumes": [MOUNT] * app_mounts}
+    proxy = {"image": "nginx:1", "volumes": [f"{MOUNT}:ro"]}
+    return describe({"a-job": job, "app": app, "proxy": proxy}, volumes={"data": {}})
+
+
+@pytest.mark.parametrize("app_mounts", [False, True])
+@pytest.mark.parametrize("image", ["app:2", "broken"])
+async def test_they_go_back_although_a_job_keeps_its_new_image(app_mounts, image):
+    async def updates_until_the_end() -> list[tuple[str, ...]]:
+        seen = []
+        for _ in range(60):
+            while any(map(readiness.pod_active, shop.command_pods())):
+                seen += updates(shop)
+                await shop.end_command("Succeeded")
+            if records.is_finished(shop.releases[-1]):
+                return seen
+            await shop.world.wait(31)
+        raise AssertionError(shop.releases[-1].status)
+
+    shop, seen = await shop_with(), []
+    for each in ("app:1", image):
+        await shop.deploy(with_job(each, app_mounts=app_mounts))
+        seen += await updates_until_the_end()
+    if image != "broken":
+        await shop.undo()
+        seen += await updates_until_the_end()
+    assert seen == [(image, "app:1"), ("app:1", image)]
