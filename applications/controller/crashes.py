@@ -209,6 +209,12 @@ class CrashWatch:
             return 0.0
         if (ready_at := provider.ready_at()) is None:
             return math.inf
+        if ready_at < self._started_at and all(
+            pod.created < self._proven_before for pod in provider.pods
+        ):
+            return 0.0  # A good release has started it, and this one has left its pods alone.
+        if provider.is_code and provider.stable and not provider.may_warm_up:
+            return ready_at + START_UP_S[ServiceNeed.POSSIBLE, True]  # It has no files to create.
         return ready_at + START_UP_S[min(need, ServiceNeed.LIKELY), provider.is_probed]
 
 

@@ -67,6 +67,11 @@ class ReleasedWorkload(NamedTuple):
         return all(container.HasField("readinessProbe") for container in containers)
 
     @property
+    def is_code(self) -> bool:
+        """Whether all of its services have the role Code."""
+        return all(each.resolvedRole == ServiceRole.CODE for each in self.services)
+
+    @property
     def may_warm_up(self) -> bool:
         """Whether it may be ready before it works. Code is ready only when it listens, if it does.
 
@@ -76,8 +81,7 @@ class ReleasedWorkload(NamedTuple):
         is_awaited = listening_ports.is_observed(message.spec.template) and (
             message.metadata.annotations.get(listening_ports.DECLARED) != listening_ports.NO_WAIT
         )
-        is_code = all(each.resolvedRole == ServiceRole.CODE for each in self.services)
-        return not (self.is_probed or (is_code and is_awaited))
+        return not (self.is_probed or (self.is_code and is_awaited))
 
     def ready_at(self) -> float | None:
         """Return since when one of its pods has been ready, or None if none is."""

@@ -174,3 +174,32 @@ async def test_a_wait_for_a_dependency_that_the_release_does_not_change_ends():
     await shop.deploy(described("app:2"))
     await shop.world.wait(301)
     assert shop.last.message.startswith("deployment/app failed: it is still waiting for")
+
+
+async def test_a_database_that_the_last_release_has_started_excuses_no_crash():
+    shop = await WatchedShop.create()
+    await shop.deploy(with_database(depends_on=["db"]))
+    for _ in range(20):
+        await shop.world.wait(1)
+    assert shop.last.phase == "Succeeded"
+    described = with_database("app:2", depends_on=["db"])
+    await shop.deploy(described | {"db": service("db:1", 9, **DATA)})
+    for _ in range(4):
+        await shop.world.wait(1)
+    await shop.crash("app")
+    assert (shop.last.phase, shop.last.failedService) == ("Failed", "app")
+
+
+async def test_a_worker_with_its_own_image_excuses_no_crash_once_it_is_ready():
+    def described(tag):
+        code = {"x-holdfast": {"role": "code"}}
+        return {name: service(f"{name}:{tag}", **code) for name in ("app", "worker")}
+
+    shop = await WatchedShop.running_well(described(1))
+    await shop.deploy(described(2))
+    for _ in range(8):
+        await shop.world.wait(1)
+    await shop.crash("app")
+    assert shop.last.phase == "Watching", "this run began before the worker was ready"
+    await shop.crash("app")
+    assert (shop.last.phase, shop.last.failedService) == ("Failed", "app")
