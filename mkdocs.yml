@@ -31,6 +31,7 @@ nav:
       - guides/users.md
   - Deploy:
       - guides/deploy.md
+      - guides/own-proxy.md
       - guides/environments.md
       - guides/compose.md
       - guides/moving.md

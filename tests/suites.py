@@ -389,8 +389,8 @@ SUITES = (
     ),
     LongSuite(
         "stacks",
-        20,
-        "Wagtail, Redmine, WordPress, Next.js and Gitea from Compose files, and day-two steps",
+        26,
+        "Wagtail, Redmine, WordPress, Next.js, Gitea and Laravel, and day-two steps",
         tests=("tests/integration/stacks",),
         packages=("buildah:buildah", "debootstrap:debootstrap"),
     ),

@@ -29,9 +29,10 @@ def new_team(
 
     def add(stack: str, namespace: str) -> StackTeam:
         images.prepare(stack)
-        if (archive := images.database_archive(stack)) and archive not in _imported:
-            lab.run(HOLDFAST, "image", "import", str(archive), timeout_s=600)
-            _imported.add(archive)
+        for archive in images.database_archive(stack), images.proxy_archive(stack):
+            if archive and archive not in _imported:
+                lab.run(HOLDFAST, "image", "import", str(archive), timeout_s=600)
+                _imported.add(archive)
         teams.append(team := StackTeam(lab, stack, namespace, tmp_path))
         lab.holdfast("user", "add", namespace, "-n", namespace, f"--file={team.kubeconfig}")
         return team

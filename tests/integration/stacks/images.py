@@ -54,6 +54,29 @@ _MARIADB = public_images.Recipe(
         LayerEntry("var/lib/mysql", mode=0o755, directory=True),
     ),
 )
+_NGINX_CONF = b"""user nginx;
+pid /run/nginx.pid;
+error_log stderr;
+events {}
+http {
+    include mime.types;
+    access_log /dev/stdout;
+    include conf.d/*.conf;
+}
+"""
+_NGINX = public_images.Recipe(
+    packages=("nginx",),
+    command=("nginx", "-g", "daemon off;"),
+    files=(LayerEntry("etc/nginx/nginx.conf", _NGINX_CONF),),
+)
+
+
+def proxy_archive(stack: str) -> Path | None:
+    """Return the stand-in for the public image of a stack's own proxy, if it has one."""
+    has_proxy = "image: nginx:1.22" in (FOLDERS[stack] / "compose.yaml").read_text()
+    return (
+        public_images.build_archive("docker.io/library/nginx:1.22", _NGINX) if has_proxy else None
+    )
 
 
 def database_archive(stack: str) -> Path | None:

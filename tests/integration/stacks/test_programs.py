@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from tests.integration.stacks import images, programs
+from tests.integration.stacks import programs
 from tests.integration.stacks.teams import DEPLOY
 from tests.integration.stacks.visitors import StackBrowser, steady_visits
 from tests.support.cluster import HOLDFAST, cluster, node_address
@@ -48,7 +48,7 @@ def _read_slow_stream(browser: StackBrowser) -> None:
     assert "the last part" in browser.visit("/stream?key=slow&seconds=3").text
 
 
-@pytest.mark.parametrize("stack", images.FOLDERS)
+@pytest.mark.parametrize("stack", CHANGES)
 def test_a_program_keeps_serving_and_keeps_its_upload(stack, new_team, capsys):
     team = new_team(stack, stack)
     assert f"https://{team.host}/" in team.holdfast(*DEPLOY).output

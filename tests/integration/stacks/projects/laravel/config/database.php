@@ -1,0 +1,15 @@
+<?php
+
+return [
+    'default' => 'pgsql',
+    'migrations' => 'migrations',
+    'connections' => [
+        'pgsql' => [
+            'driver' => 'pgsql',
+            'host' => 'db',
+            'database' => 'postgres',
+            'username' => 'postgres',
+            'password' => env('POSTGRES_PASSWORD'),
+        ],
+    ],
+];

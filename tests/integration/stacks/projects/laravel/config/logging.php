@@ -1,0 +1,6 @@
+<?php
+
+return [
+    'default' => 'log',
+    'channels' => ['log' => ['driver' => 'errorlog']],
+];

@@ -1,0 +1,2 @@
+<link rel="stylesheet" href="{{ mix('/app.css') }}">
+<h1>Release {{ $release }}</h1>
