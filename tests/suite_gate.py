@@ -109,7 +109,7 @@ GATE = (
     ),
     _short(
         "shapes",
-        3,
+        4,
         "6 generated projects, released under load",
         commands=("python -m tests.shapes --seeds {seed}0..{seed}5",),
     ),

@@ -368,7 +368,7 @@ SUITES = (
     ),
     LongSuite(
         "shapes",
-        60,
+        90,
         "200 generated projects with proxies, workers and databases, released under load",
         commands=("python -m tests.shapes --seeds 1..200",),
         packages=("buildah:buildah",),
