@@ -93,6 +93,7 @@ class CrashWatch:
         # Each of these has at most one run of each container, by the pod's uid and its name.
         self._excused: dict[tuple[str, str], float] = {}
         self._healthy: dict[tuple[str, str], float] = {}
+        self._ready: dict[str, tuple[frozenset[str], float | None]] = {}  # by workload
 
     def examine(
         self,
@@ -193,6 +194,15 @@ class CrashWatch:
                 return True
         return False
 
+    def _first_ready_at(self, provider: ReleasedWorkload) -> float | None:
+        """Return when a workload's pods first became ready. Recycling does not start it anew."""
+        pods = frozenset(pod.message.metadata.uid for pod in provider.pods)
+        known_pods, ready_at = self._ready.get(provider.subject, (pods, None))
+        if ready_at is None or known_pods != pods:
+            ready_at = provider.ready_at()
+            self._ready[provider.subject] = pods, ready_at
+        return ready_at
+
     def _up_at(self, provider: ReleasedWorkload, need: ServiceNeed) -> float:
         """Return from when others can rely on a workload, which is infinity while it starts."""
         message = provider.entry.message
@@ -207,7 +217,7 @@ class CrashWatch:
         is_seamless = has_served and provider.is_probed and need is ServiceNeed.POSSIBLE
         if is_seamless or not message.spec.replicas:
             return 0.0
-        if (ready_at := provider.ready_at()) is None:
+        if (ready_at := self._first_ready_at(provider)) is None:
             return math.inf
         if ready_at < self._started_at and all(
             pod.created < self._proven_before for pod in provider.pods

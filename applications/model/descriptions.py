@@ -455,8 +455,8 @@ def process_of(description: Description, service: str) -> bytes:
     process = copy_of(service_of(description.spec, service))
     for field in ("replicas", "http", "routes", "releaseCommand", "backup", "update", "variables"):
         process.ClearField(field)
-    for field in ("checkCommand", "role", "resolvedRole"):
-        process.ClearField(field)
+    for setting in ("checkCommand", "role", "resolvedRole"):
+        process.ClearField(setting)
     process.ClearField("maxRestarts")  # `up` and `deploy` differ in it.
     if process.resolvedImage.folders:  # They come with the image, but an older release has none.
         process.resolvedImage.ClearField("folders")

@@ -203,3 +203,15 @@ async def test_a_worker_with_its_own_image_excuses_no_crash_once_it_is_ready():
     assert shop.last.phase == "Watching", "this run began before the worker was ready"
     await shop.crash("app")
     assert (shop.last.phase, shop.last.failedService) == ("Failed", "app")
+
+
+async def test_a_recycling_worker_does_not_renew_its_excuse_in_a_first_release():
+    shop, code = await WatchedShop.create(), {"x-holdfast": {"role": "code"}}
+    await shop.deploy({name: service(f"{name}:1", 300, **code) for name in ("app", "worker")})
+    for _ in range(3):
+        for is_ready in False, True:
+            await shop.set_ready("worker", is_ready)
+        await shop.crash("app")
+        await shop.world.wait(40)
+    await shop.crash("app")
+    assert (shop.last.phase, shop.last.failedService) == ("Failed", "app")

@@ -60,6 +60,12 @@ class ProjectShape(NamedTuple):
         """Whether the database is a service."""
         return self.database in ("ready-made", "built")
 
+    @property
+    def has_own_files(self) -> bool:
+        """Whether the web server writes files that no second process of its image shares."""
+        has_twin = self.replicas > 1 or self.scheduler or (self.worker and self.source != "ci-each")
+        return (self.has_uploads or self.database == "sqlite") and not has_twin
+
 
 class ReleaseKind(StrEnum):
     """What a release brings. The program reads these values (program/shop.go)."""
@@ -71,6 +77,8 @@ class ReleaseKind(StrEnum):
     """Every service of the code exits before it listens or works."""
     WEB_CRASH = "web-crash"
     WORKER_CRASH = "worker-crash"
+    HANG = "hang"
+    """The web server runs, and never listens."""
     LATE_CRASH = "late-crash"
     """The web server exits after it has served a few visitors."""
     ERRORS = "errors"
@@ -138,6 +146,8 @@ def _next_release(
         ReleaseKind.GOOD: 3,
         ReleaseKind.SLOW: 1.5,
         ReleaseKind.WORKER_CRASH: 0.7 * bool(shape.worker),
+        # With files of its own, the old server must have stopped before a hang can show.
+        ReleaseKind.HANG: 0.5 * (not shape.has_own_files),
         ReleaseKind.LATE_CRASH: 0.7,
         ReleaseKind.BAD_MIGRATION: 2.5 * bool(shape.migration),
         ReleaseKind.UPGRADE: 1.5 * shape.has_database_server,

@@ -51,6 +51,10 @@ func start(service string) {
 	if kind == "crash" || kind == service+"-crash" {
 		must(errors.New("a module cannot be loaded"))
 	}
+	if kind == "hang" && service == "web" {
+		<-stopping
+		os.Exit(0)
+	}
 }
 
 // migrate waits for the database only if the file has no health check that it could rely on.
