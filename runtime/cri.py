@@ -518,6 +518,10 @@ class CriRuntime:
         tables = Path(f"/proc/{await self._sandbox_pid(sandbox_id)}/net")
         return await asyncio.to_thread(podports.inbound_traffic, tables)
 
+    async def has_unanswered_request(self, sandbox_id: str, within_s: float) -> bool:
+        """Ask the host's kernel about the connections in the sandbox's network."""
+        return await podports.has_unanswered_request(await self._sandbox_pid(sandbox_id), within_s)
+
     async def _sandbox_pid(self, sandbox_id: str) -> int:
         """Return a process in a sandbox's network: its pause process, or else a container's."""
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id, verbose=True)

@@ -277,6 +277,10 @@ class HollowRuntime:
         """Return no traffic, because a hollow sandbox has no network of its own."""
         return InboundTraffic()
 
+    async def has_unanswered_request(self, sandbox_id: str, within_s: float) -> bool:  # noqa: ARG002
+        """Return False, because a hollow sandbox has no clients."""
+        return False
+
     async def reopen_log(self, container_id: str) -> None:
         """Create the container's log file, which stays empty."""
         await self._simulate_call()

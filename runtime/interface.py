@@ -437,6 +437,9 @@ class Runtime(Protocol):
     async def inbound_traffic(self, sandbox_id: str) -> InboundTraffic:
         """Return the traffic that the host's kernel sees in the sandbox's network."""
 
+    async def has_unanswered_request(self, sandbox_id: str, within_s: float) -> bool:
+        """Return whether a client has sent the last data on a connection, at most that long ago."""
+
     async def reopen_log(self, container_id: str) -> None:
         """Make the runtime reopen a container's log file after it was renamed."""
 

@@ -18,6 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from ipaddress import IPv6Address, ip_address
 from itertools import islice
 from pathlib import Path
+from typing import TypeVar
 
 from holdfast.api.objects.probe_failures import ListeningSocket
 from holdfast.runtime.interface import (
@@ -26,6 +27,7 @@ from holdfast.runtime.interface import (
     InboundTraffic,
     RuntimeErrorCode,
 )
+from holdfast.system.netlink import tcp_requests
 
 CONNECT_S = 10.0
 LISTENERS_MAX = 256
@@ -36,6 +38,7 @@ _TCP_LISTEN, _TCP_TIME_WAIT = "0A", "06"
 _UNIX_LISTEN = b"00010000"
 _CLONE_NEWNET = 0x40000000
 _LOOPBACKS = ("127.0.0.1", "::1")
+_Result = TypeVar("_Result")
 
 
 async def connect(process: int, port: int, address: str = "") -> Connection:
@@ -54,6 +57,12 @@ async def create_socket(process: int, family: socket.AddressFamily) -> socket.so
     """Return a TCP socket in the network namespace of a PID. Raises ContainerRuntimeError."""
     failure = "cannot open a socket in the pod's network"
     return await _in_netns(process, lambda: socket.socket(family), failure)
+
+
+async def has_unanswered_request(process: int, within_s: float) -> bool:
+    """Return `tcp_requests.has_unanswered` for a PID's network. Raises ContainerRuntimeError."""
+    failure = "cannot read the pod's connections"
+    return await _in_netns(process, lambda: tcp_requests.has_unanswered(within_s), failure)
 
 
 def listening_sockets(process: int) -> list[ListeningSocket]:
@@ -122,14 +131,14 @@ def _parse_socket(text: str) -> ListeningSocket:
     return mapped or address, int(port, 16)
 
 
-async def _in_netns(process: int, new: Callable[[], socket.socket], failure: str) -> socket.socket:
-    def create() -> socket.socket:
+async def _in_netns(process: int, work: Callable[[], _Result], failure: str) -> _Result:
+    def run() -> _Result:
         _enter_netns(process)
-        return new()
+        return work()
 
     thread = ThreadPoolExecutor(1, "holdfast-pod-port")
     try:
-        return await asyncio.get_running_loop().run_in_executor(thread, create)
+        return await asyncio.get_running_loop().run_in_executor(thread, run)
     except OSError as error:
         message = f"{failure}: {error.strerror or error}"
         raise ContainerRuntimeError(RuntimeErrorCode.FAILED, message) from None

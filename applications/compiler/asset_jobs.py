@@ -51,9 +51,9 @@ def asset_job(
     """Return the Job for a mount of a workload's container. The images are as in `AssetSource`."""
     template = one_off.template_for(workload, (), container)
     spec, main = template.spec, template.spec.containers.pop()
-    for field, _ in spec.ListFields():
-        if field.name not in _KEPT_FIELDS:
-            spec.ClearField(field.name)
+    spec.CopyFrom(
+        core.PodSpec(**{f.name: v for f, v in spec.ListFields() if f.name in _KEPT_FIELDS})
+    )
     spec.restartPolicy, spec.terminationGracePeriodSeconds = "Never", 1
     claim = spec.volumes.add(name=_VOLUME).volumeSource.persistentVolumeClaim
     claim.claimName = mount.volume

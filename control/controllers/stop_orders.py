@@ -44,8 +44,12 @@ def leaving_pods(view: ClusterView, sets: Sequence[ReplicaSet]) -> LeavingPods:
 def stopping_since(pod: Pod) -> float:
     """Return when a pod was told to stop, or infinity if it has not been."""
     meta = pod.metadata
-    is_told = meta.HasField("deletionTimestamp")
-    return meta.deletionTimestamp.seconds - meta.deletionGracePeriodSeconds if is_told else math.inf
+    is_deleting = meta.HasField("deletionTimestamp")
+    return (
+        meta.deletionTimestamp.seconds - meta.deletionGracePeriodSeconds
+        if is_deleting
+        else math.inf
+    )
 
 
 def overlap_at(view: ClusterView, deployment: Deployment, leaving: LeavingPods) -> float:

@@ -191,9 +191,10 @@ def _record_of(parent: int, handle: int, path: str) -> tuple[int, str]:
 
 
 def _attribute(handle: int, name: str) -> str:
+    value = b""
     with inodes.ignoring(*_NO_ATTRIBUTE):
-        return os.getxattr(inodes.path_of(handle), name).decode(errors="replace")
-    return ""
+        value = os.getxattr(inodes.path_of(handle), name)
+    return value.decode(errors="replace")
 
 
 def _set_attribute(handle: int, name: str, value: str) -> None:

@@ -25,6 +25,7 @@ READERS = {
 ADVISERS = {
     "model/privileges.py",
     "model/sole_writers.py",
+    "planner/gaps.py",
     "planner/guards.py",
     "controller/candidates.py",
     "controller/quotas.py",

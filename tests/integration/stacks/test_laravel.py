@@ -60,7 +60,7 @@ def test_ten_releases_of_laravel_fail_no_request_and_no_job(new_team, capsys):
 
     with team.browser() as browser:
         stylesheets = [_read_page(browser)[1]]
-        with steady_visits(browser, _read_page, _read_page, order) as counts:
+        with steady_visits(browser, _read_page, lambda each: each.visit("/slow"), order) as counts:
             for number in range(2, RELEASES + 2):
                 _release(team, number)
                 team.wait_for_old_pods()

@@ -2,6 +2,7 @@
 
 import pytest
 
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.node.agent import in_flight
 from holdfast.node.machine.pod import PodMachine
 from holdfast.runtime import podports
@@ -38,11 +39,14 @@ def test_a_network_that_cannot_be_read_may_be_serving(tmp_path):
 
 
 class ScriptedTraffic:
-    def __init__(self, samples):
-        self.samples = samples
+    def __init__(self, samples, unanswered=()):
+        self.samples, self.unanswered = samples, [*unanswered]
 
     async def inbound_traffic(self, _sandbox_id):
         return self.samples.pop(0)
+
+    async def has_unanswered_request(self, _sandbox_id, _within_s):
+        return self.unanswered.pop(0)
 
 
 async def leave(_uid):
@@ -60,3 +64,11 @@ async def test_a_pod_that_keeps_serving_is_stopped_in_the_end():
     runtime = ScriptedTraffic([BUSY] * 100)
     await in_flight.drain(runtime, PodMachine(pod(), 0.0), leave)
     assert 0 < len(runtime.samples) < 100
+
+
+@pytest.mark.parametrize(("labels", "left"), [({COMPOSE_PROJECT: "shop"}, 1), ({}, 4)])
+async def test_a_service_also_gets_the_time_to_answer(labels, left):
+    runtime, message = ScriptedTraffic([BUSY] * 100, [True, True, False, True]), pod()
+    message.metadata.labels.update(labels)
+    await in_flight.drain(runtime, PodMachine(message, 0.0), leave)
+    assert len(runtime.unanswered) == left

@@ -14,6 +14,9 @@ Route::post('/orders', function (Request $request) {
     return '/storage/'.basename($path);
 });
 
+// By default, php-fpm cuts such a request off when it is told to stop.
+Route::get('/slow', fn () => sleep(2));
+
 Route::get('/report', fn () => [
     'waiting' => DB::table('jobs')->count(),
     'shipments' => DB::table('shipments')->get(),
