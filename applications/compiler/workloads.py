@@ -263,8 +263,8 @@ def _set_strategy(
     if is_web and pod.layout.keeps_node:
         scaled = compilation.facts.replicas.get(pod.name, 0)
         prefers_node = descriptions.replicas_of(pod.service) == 1 and scaled <= 1
-    else:
-        prefers_node = pod.is_exclusive
+    else:  # A site's further processes follow the volume that they share with its web pods.
+        prefers_node = pod.is_exclusive and bool(order or not pod.layout.volume_owner)
     if prefers_node:
         _prefer_previous_node(pod, template.spec.affinity.podAffinity)
     if may_overlap:

@@ -144,7 +144,7 @@ def status_update(
         readyReplicas=sum(min(d.status.readyReplicas, d.spec.replicas) for d in parts.deployments),
         replicas=sum(each.spec.replicas for each in parts.deployments),
         conditions=old.conditions,
-        roles=roles.decide(current.status.spec).services if current else None,
+        roles=roles.of_services(current.status.spec) if current else None,
     )
     reason, message = ("ReleaseRefused", rejection) if rejection else _obstacle(application, parts)
     if not reason and status.readyReplicas < status.replicas:

@@ -72,7 +72,7 @@ def code_services(spec: ApplicationSpec, named: Sequence[str] = ()) -> list[Appl
     if named:
         return [*{each.name: each for each in (find_service(spec, n) for n in named)}.values()]
     lasting = [each for each in spec.services if each.mode != ServiceMode.JOB or each.schedule]
-    role_of = roles.decide(spec).services
+    role_of = roles.of_services(spec)
     code = [each for each in lasting if role_of[each.name] is ServiceRole.CODE]
     preferences = (
         [each for each in code if each.releaseCommand],

@@ -82,9 +82,7 @@ _PUBLIC_PLACES = (f"{HUB}/library", "localhost")
 
 def decide(spec: ApplicationSpec) -> ApplicationRoles:
     """Return the roles and the uses in a spec. Those that a release has stored in it stay."""
-    roles = {each.name: role for each in spec.services if (role := _settled_role(spec, each))}
-    if open_ := [each for each in spec.services if each.name not in roles]:
-        roles = _with_evidence(spec, roles, open_)
+    roles = of_services(spec)
     users: dict[str, list[ApplicationService]] = {volume.name: [] for volume in spec.volumes}
     for service in spec.services:
         for name in {mount.volume for mount in service.mounts} & users.keys():
@@ -93,9 +91,16 @@ def decide(spec: ApplicationSpec) -> ApplicationRoles:
     return ApplicationRoles(roles, uses)
 
 
+def of_services(spec: ApplicationSpec) -> dict[str, ServiceRole]:
+    """Return the part of `decide` that concerns the services."""
+    roles = {each.name: role for each in spec.services if (role := _settled_role(spec, each))}
+    undecided = [each for each in spec.services if each.name not in roles]
+    return _with_evidence(spec, roles, undecided) if undecided else roles
+
+
 def data_services(spec: ApplicationSpec) -> set[str]:
     """Return the services of the role Data, also of a spec that is not a release's."""
-    return {name for name, role in decide(spec).services.items() if role is ServiceRole.DATA}
+    return {name for name, role in of_services(spec).items() if role is ServiceRole.DATA}
 
 
 def store(spec: ApplicationSpec) -> None:
@@ -150,21 +155,23 @@ def _settled_role(spec: ApplicationSpec, service: ApplicationService) -> Service
 
 
 def _with_evidence(
-    spec: ApplicationSpec, settled: Mapping[str, ServiceRole], open_: Sequence[ApplicationService]
+    spec: ApplicationSpec,
+    settled: Mapping[str, ServiceRole],
+    undecided: Sequence[ApplicationService],
 ) -> dict[str, ServiceRole]:
-    """Return all roles. `open_` has the services that are not `settled`."""
+    """Return all roles. `undecided` has the services that are not `settled`."""
     code = [each for each in spec.services if settled.get(each.name) is ServiceRole.CODE]
     migrated = {other.name for each in code if each.releaseCommand for other in each.dependsOn}
     known = {code_of(spec, each) for each in code}
     stores = {
         each.name
-        for each in open_
+        for each in undecided
         if _has_files(each)
         if _is_database(each)
         or _DATABASE_NAMES.fullmatch(each.name)
         or (code_of(spec, each) not in known and (_has_own_volume(each) or each.name in migrated))
     }
-    candidates = [each for each in open_ if each.name not in stores and not _is_database(each)]
+    candidates = [each for each in undecided if each.name not in stores and not _is_database(each)]
     code += filter(_is_teams, candidates)
     code = code or [*_reached_by_visitors(spec, candidates)]
     known, places = {code_of(spec, each) for each in code}, {*map(_place_of, code)} - {""}
@@ -172,11 +179,11 @@ def _with_evidence(
     written = {name for each in code for name in written_volumes(each)}
     stores.update(
         each.name
-        for each in open_
+        for each in undecided
         if _has_files(each) and written_volumes(each) - written and not _is_web_server(each)
     )
     return {
-        **{each.name: ServiceRole.OTHER for each in open_},
+        **{each.name: ServiceRole.OTHER for each in undecided},
         **dict.fromkeys(stores, ServiceRole.DATA),
         **{each.name: ServiceRole.CODE for each in code},
         **settled,

@@ -97,9 +97,9 @@ def summarize(
 def _add_roles(found: Sequence[ServiceChange], spec: ApplicationSpec, basis: ReleaseBasis) -> None:
     """Add the roles and uses that differ from those in effect, or from the last that were shown.
 
-    `compose up` shows no plan, and a site has nothing to decide.
+    `compose up` shows no plan, and a site or a lone service without volumes has nothing to decide.
     """
-    if layouts.of(spec).code:
+    if layouts.of(spec).code or (len(spec.services) == 1 and not spec.volumes):
         return
     shown = (r.status.spec for r in reversed(basis.history) if not r.spec.options.unwatched)
     earlier = next(shown, ApplicationSpec()), running_spec(basis)

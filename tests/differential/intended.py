@@ -162,8 +162,8 @@ DIFFERENCES = (
         "Nobody watches a server as you watch `up`.",
     ),
     ListedDifference(
-        "A service without volumes or published ports starts its new container before the old one"
-        " stops.",
+        "A service that listens, and has no volumes or published ports, starts its new container"
+        " before the old one stops.",
         "A change loses no request. `deploy.update_config.order: stop-first` prevents it.",
         "stops before it starts",
         lambda m: m.docker == "yes" and not m.service.is_exclusive,

@@ -99,4 +99,4 @@ def test_deploy_has_each_flag_that_reading_a_file_advises():
         for flag in re.findall(r"(?:add|give|needs|pass|with) (--[a-z-]+)", text)
     }
     assert "--profile" in advised
-    assert advised <= {flag for each in deploy.command.params for flag in each.opts}
+    assert advised <= {f for each in deploy.command.params for f in each.opts + each.secondary_opts}
