@@ -34,7 +34,7 @@ from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.api.values import times
 from holdfast.applications.compiler import options
 from holdfast.applications.compiler.context import Compilation, PodDraft, selecting
-from holdfast.applications.model import descriptions, health_checks, names, published_ports
+from holdfast.applications.model import descriptions, health_checks, names, published_ports, roles
 from holdfast.applications.model.descriptions import (
     START_FIRST,
     STOP_FIRST,
@@ -42,7 +42,6 @@ from holdfast.applications.model.descriptions import (
     ReleaseTask,
     ServiceMode,
 )
-from holdfast.applications.model.roles import ServiceRole
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -193,7 +192,7 @@ def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> 
         annotations[STABLE_HOSTNAMES] = "true"
         if listening_ports.is_observed(template) and (declared := _declared_ports(members)):
             annotations[listening_ports.DECLARED] = declared
-            if pod.compilation.facts.rolls_back and pod.service.resolvedRole == ServiceRole.DATA:
+            if pod.compilation.facts.rolls_back and roles.is_data_server(pod.service):
                 annotations[listening_ports.EXPECTED] = "true"
     sources = [volume.volumeSource for volume in template.spec.volumes]
     has_files = any(each.HasField("secret") or each.HasField("configMap") for each in sources)

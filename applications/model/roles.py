@@ -206,6 +206,16 @@ def _is_database(service: ApplicationService) -> bool:
     return is_named or not _DATABASE_PORTS.isdisjoint(service.resolvedImage.ports)
 
 
+def is_data_server(service: ApplicationService) -> bool:
+    """Return whether a service with data runs the program to which its declared ports belong.
+
+    A helper often has a database's image, and so its EXPOSE, but another command.
+    """
+    word = next(iter((*service.entrypoint, *service.command)), "-")
+    is_own = service.ports or word.startswith("-") or _DATABASES.match(posixpath.basename(word))
+    return service.resolvedRole == ServiceRole.DATA and bool(is_own)
+
+
 def _is_web_server(service: ApplicationService) -> bool:
     return any(map(_WEB_SERVERS.match, _programs_of(service)))
 

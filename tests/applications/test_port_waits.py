@@ -108,3 +108,21 @@ async def test_the_ports_of_a_service_replace_those_of_its_image(
     await shop.release("app:1", settings)
     await shop.listen("80,81")
     assert await shop.release("app:2", settings) == mark
+
+
+@pytest.mark.parametrize(
+    ("command", "mark"),
+    [
+        ([], "First:"),
+        (["-c", "fsync=on"], "First:"),
+        (["/bin/postgres"], "First:"),
+        (["pg_dump"], None),
+    ],
+)
+async def test_a_helper_with_the_image_of_a_database_awaits_no_port(
+    command: list[str], mark: str | None
+) -> None:
+    shop = await ObservedShop.create()
+    shop.world.images.known["db:1"] = PulledImage(ports=[5432])
+    settings = {"command": command} if command else {}
+    assert await shop.release("db:1", {**STOP_FIRST, **settings}) == mark
