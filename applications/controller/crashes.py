@@ -195,7 +195,7 @@ class CrashWatch:
         return False
 
     def _first_ready_at(self, provider: ReleasedWorkload) -> float | None:
-        """Return when a workload's pods first became ready. Recycling does not start it anew."""
+        """Return when a workload's pods first became ready, ignoring later container restarts."""
         pods = frozenset(pod.message.metadata.uid for pod in provider.pods)
         known_pods, ready_at = self._ready.get(provider.subject, (pods, None))
         if ready_at is None or known_pods != pods:

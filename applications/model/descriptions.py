@@ -458,7 +458,7 @@ def process_of(description: Description, service: str) -> bytes:
     for setting in ("checkCommand", "role", "resolvedRole"):
         process.ClearField(setting)
     process.ClearField("maxRestarts")  # `up` and `deploy` differ in it.
-    if process.resolvedImage.folders:  # They come with the image, but an older release has none.
+    if process.resolvedImage.folders:  # The digest covers them, and stored specs may lack them.
         process.resolvedImage.ClearField("folders")
     own = values_of(description, service)
     values = ServiceValues(

@@ -237,6 +237,7 @@ def _record(
     )
     release, selected = (inputs.release, number), inputs.policy.selected
     ordered = steps.in_order(record, selected, supervised.changes, supervised.awaited, release)
+    ordered = steps.with_checks(record, selected, ordered, number)
     ordered = assets.with_updates(inputs, record, ordered)
     ordered = handovers.with_stops([*migrated.steps, *ordered])
     return record._replace(steps=ordered if supervised.waits else [*map(_without_waits, ordered)])

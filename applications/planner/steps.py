@@ -30,6 +30,7 @@ from holdfast.applications.model.records import (
     PlannedStep,
     ReleaseRecord,
     StepPurpose,
+    lasting_changes,
 )
 from holdfast.applications.model.roles import ServiceRole
 
@@ -46,24 +47,6 @@ def in_order(
     release: tuple[str, int],
 ) -> list[PlannedStep]:
     """Return the steps that write some changes. `release` is the release's name and number."""
-    spec, checks = record.description.spec, []
-    trees = {change.key: change.after for change in everything if change.after is not None}
-    for service in (each for each in spec.services if each.name in selected and each.checkCommand):
-        workload = trees.get(descriptions.workload_of(spec, service))
-        if workload is not None and objects.has_pods(workload):
-            step = _task_step(StepPurpose.CHECK, record, service, workload, {}, release[1])
-            checks.append(step._replace(awaited=[*step.awaited, *awaited]))
-    return [*_until_live(record, selected, everything, awaited, release), *checks]
-
-
-def _until_live(
-    record: ReleaseRecord,
-    selected: Collection[str],
-    everything: Sequence[ObjectChange],
-    awaited: Sequence[ObjectName],
-    release: tuple[str, int],
-) -> list[PlannedStep]:
-    """Return the steps of `in_order` that come before the checks."""
     spec = record.description.spec
     releasing = [each for each in spec.services if each.name in selected and each.releaseCommand]
     if not releasing:
@@ -106,6 +89,20 @@ def _until_live(
             _task_step(StepPurpose.COMMAND, record, service, workload, pending, release[1])
         )
     return [*steps, PlannedStep(StepPurpose.ROLLOUT, "the release command is done", rest, awaited)]
+
+
+def with_checks(
+    record: ReleaseRecord, selected: Collection[str], steps: Sequence[PlannedStep], number: int
+) -> list[PlannedStep]:
+    """Return the result of `in_order`, followed by the check of each service that has pods."""
+    spec, result = record.description.spec, [*steps]
+    trees = {change.key: change.after for change in lasting_changes(steps)}
+    for service in (each for each in spec.services if each.name in selected and each.checkCommand):
+        workload = trees.get(descriptions.workload_of(spec, service))
+        if workload is not None and objects.has_pods(workload):
+            step = _task_step(StepPurpose.CHECK, record, service, workload, {}, number)
+            result.append(step._replace(awaited=[*step.awaited, *steps[-1].awaited]))
+    return result
 
 
 def backing_services(spec: ApplicationSpec, selected: Collection[str]) -> set[str]:

@@ -194,13 +194,11 @@ class _PodFill:
     async def _earlier_files(self, name: str, path: str) -> image_folders.FolderListing | None:
         """Return what an image has at a path, or None unless it is here and the pod may use it."""
         holder = core.Container(name=_VIEW, image=name, imagePullPolicy="Never")
-        try:
+        with contextlib.suppress(_ImageUnavailableError):
             async with self._view(await self._pull(holder), name) as root, self._copies:
                 work = partial(image_folders.read, root, path, self.copier.check)
                 with inodes.ignoring(errno.EFBIG):
                     return await run_to_end(work, self.copier.stop.set)
-        except _ImageUnavailableError:
-            pass
         return None
 
     def _holder_of(self, volume: str) -> core.Container:

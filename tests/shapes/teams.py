@@ -89,7 +89,7 @@ def run_seed(shared: SharedCluster, seed: int, report: Path) -> list[str]:
 
 
 class _Team:
-    """A user of `user add`, who runs every command in the project's folder."""
+    """A non-admin user, who runs every command in the project's folder."""
 
     def __init__(
         self,
