@@ -33,7 +33,7 @@ _EVIDENCE = (("app", "releases"), ("get", "pods", "-o=wide"), ("events",), ("app
 
 
 class SharedCluster:
-    """A cluster of one machine, a builder and a certificate. Get one from `shared_cluster`."""
+    """A cluster, a builder and a certificate. Get one from `shared_cluster`."""
 
     def __init__(self, lab: Cluster) -> None:
         self.lab, self.directory = lab, lab.data_dir.parent
@@ -43,9 +43,7 @@ class SharedCluster:
         """The folder with the certificate of every site."""
 
     def prepare(self) -> None:
-        """Open the gateway's ports, and give the node and the builder their images."""
-        host_ports = "holdfast.dev/gateway-host-ports=80,443"
-        self.administer("annotate", "namespace/kube-system", host_ports)
+        """Give the node and the builder their images, and make the certificate."""
         (archive := self.directory / "image.tar").write_bytes(images.ready_made())
         self.administer("image", "import", str(archive))
         for base in images.bases():
@@ -54,9 +52,9 @@ class SharedCluster:
             subprocess.run(pull, env=os.environ | self.builder, check=True, capture_output=True)
         _write_certificate(self.tls)
 
-    def administer(self, *arguments: str) -> None:
-        """Run `holdfast` as the administrator."""
-        self.lab.output_of(self.commands.run(arguments, COMMAND_S))
+    def administer(self, *arguments: str) -> str:
+        """Run `holdfast` as the administrator, and return its output."""
+        return self.lab.output_of(self.commands.run(arguments, COMMAND_S))
 
 
 @contextlib.contextmanager
@@ -65,6 +63,8 @@ def shared_cluster() -> Iterator[SharedCluster]:
     with cluster() as lab, node_address(lab):
         lab.holdfast("up", "--detach")
         shared = SharedCluster(lab)
+        host_ports = "holdfast.dev/gateway-host-ports=80,443"
+        shared.administer("annotate", "namespace/kube-system", host_ports)
         shared.prepare()
         yield shared
 
@@ -88,8 +88,61 @@ def run_seed(shared: SharedCluster, seed: int, report: Path) -> list[str]:
     return []
 
 
+class TeamAccount:
+    """A non-admin user with a namespace, who runs every command in a project's folder."""
+
+    def __init__(self, shared: SharedCluster, namespace: str) -> None:
+        self._shared, self.namespace, self.host = shared, namespace, f"{namespace}.example.com"
+        self.home = shared.directory / namespace
+        self.folder, self._kubeconfig = self.home / "shop", self.home / "kubeconfig"
+        self.builder = shared.builder
+        self.log: list[tuple[float, str]] = []
+        self._pushed: set[str] = set()
+
+    def join(self, served_service: str) -> None:
+        """Get the namespace, with a certificate that keeps the cluster from ordering one."""
+        self.folder.mkdir(parents=True)
+        name, tls = self.namespace, self._shared.tls
+        self._shared.administer("user", "add", name, "-n", name, f"--file={self._kubeconfig}")
+        pair = f"--cert={tls}/fullchain.pem", f"--key={tls}/privkey.pem"
+        self.holdfast("create", "secret", "tls", f"{served_service}-tls", *pair).require_success()
+
+    def commit(self, shape: projects.ProjectShape, release: DrawnRelease, tracker: str) -> None:
+        """Write a release's files, and push its images as CI would."""
+        shutil.rmtree(self.folder)
+        for path, text in files.project_files(shape, release, tracker).items():
+            (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / path).write_text(text)
+        if shape.front == "https":
+            shutil.copytree(self._shared.tls, self.folder / "certbot/conf/live/shop")
+        for name in sorted({*files.ci_images(shape, release.code)} - self._pushed):
+            archive = self.home / "image.tar"
+            archive.write_bytes(images.from_ci(shape, release.code, name))
+            self.holdfast("image", "push", str(archive), name).require_success()
+            self._pushed.add(name)
+
+    def holdfast(self, *arguments: str) -> Result:
+        """Run a command, which may fail."""
+        self.log.append((time.time(), f"$ holdfast {' '.join(arguments)}"))
+        variables = self.builder | {"KUBECONFIG": str(self._kubeconfig)}
+        result = self._shared.commands.run(arguments, COMMAND_S, self.folder, variables)
+        self.log.append((time.time(), str(result)))
+        assert "Traceback" not in result.err, str(result)
+        return result
+
+    def write_report(
+        self, folder: Path, summary: Sequence[str], others: Sequence[tuple[float, str]]
+    ) -> None:
+        """Keep the project's files, what happened in order of time, and the cluster's view."""
+        shutil.copytree(self.folder, folder / "project")
+        lines = (f"{_time_of_day(at)} {text}" for at, text in sorted([*self.log, *others]))
+        (folder / "report.txt").write_text("\n".join((*summary, "", *lines, "")))
+        views = (str(self.holdfast(*command)) for command in _EVIDENCE)
+        (folder / "cluster.txt").write_text("\n".join(views))
+
+
 class _Team:
-    """A non-admin user, who runs every command in the project's folder."""
+    """The people who release one seed's project."""
 
     def __init__(
         self,
@@ -98,28 +151,19 @@ class _Team:
         shape: projects.ProjectShape,
         tracker: ProjectTracker,
     ) -> None:
-        self._shared, self._namespace, self._shape = shared, namespace, shape
-        self._tracker, self._host = tracker, f"{namespace}.example.com"
-        self._home = shared.directory / namespace
-        self._folder, self._kubeconfig = self._home / "shop", self._home / "kubeconfig"
-        self._visitors = SiteVisitors(shape, shared.lab.home, NODE_ADDRESS, self._host)
-        self._pushed: set[str] = set()
-        self._log: list[tuple[float, str]] = []
+        self._shared, self._shape, self._tracker = shared, shape, tracker
+        self._account = TeamAccount(shared, namespace)
+        self._visitors = SiteVisitors(shape, shared.lab.home, NODE_ADDRESS, self._account.host)
 
     def join(self) -> None:
-        """Get a namespace, with a certificate that keeps the cluster from ordering one."""
-        self._folder.mkdir(parents=True)
-        name, tls = self._namespace, self._shared.tls
-        self._shared.administer("user", "add", name, "-n", name, f"--file={self._kubeconfig}")
-        secret = "nginx-tls" if self._shape.front else "web-tls"
-        pair = f"--cert={tls}/fullchain.pem", f"--key={tls}/privkey.pem"
-        self._holdfast("create", "secret", "tls", secret, *pair).require_success()
+        """Get a namespace."""
+        self._account.join("nginx" if self._shape.front else "web")
 
     def leave(self) -> None:
         """Delete the namespace and the files."""
         self._tracker.is_releasing = False
-        self._shared.administer("delete", "namespace", self._namespace)
-        shutil.rmtree(self._home)
+        self._shared.administer("delete", "namespace", self._account.namespace)
+        shutil.rmtree(self._account.home)
 
     def release(self, releases: Sequence[DrawnRelease]) -> ReleaseObservation:
         """Make the last of the releases, and return what was seen."""
@@ -127,14 +171,14 @@ class _Team:
         *earlier, release = releases
         command = ("app", "undo")
         if release.kind is not ReleaseKind.UNDO:
-            self._commit(release)
-            command = ("deploy", "--host", self._host)
+            self._account.commit(shape, release, tracker.address)
+            command = ("deploy", "--host", self._account.host)
         tracker.is_releasing = True
         if earlier and shape.worker == "long-jobs":
             tracker.enqueue(job := f"long-{len(releases)}")
             _settle(lambda: not tracker.jobs().taken[job])
         with visitors.load() if earlier else contextlib.nullcontext([]) as during:
-            code = self._holdfast(*command).code
+            code = self._account.holdfast(*command).code
         tracker.is_releasing = False
         if checks.wrong_result(releases, code):  # The seed has failed, so do not wait for more.
             overlaps = tracker.take_overlaps()
@@ -155,35 +199,8 @@ class _Team:
         return ReleaseObservation(code, during, after, running, overlaps, tracker.jobs())
 
     def write_report(self, folder: Path, summary: Sequence[str]) -> None:
-        """Keep the project's files, what happened in order of time, and the cluster's view."""
-        shutil.copytree(self._folder, folder / "project")
-        events = sorted([*self._log, *self._tracker.log, *self._visitors.log])
-        lines = (f"{_time_of_day(at)} {text}" for at, text in events)
-        (folder / "report.txt").write_text("\n".join((*summary, "", *lines, "")))
-        views = (str(self._holdfast(*command)) for command in _EVIDENCE)
-        (folder / "cluster.txt").write_text("\n".join(views))
-
-    def _commit(self, release: DrawnRelease) -> None:
-        """Write the release's files, and push its images as CI would."""
-        shutil.rmtree(self._folder)
-        for path, text in files.project_files(self._shape, release, self._tracker.address).items():
-            (self._folder / path).parent.mkdir(parents=True, exist_ok=True)
-            (self._folder / path).write_text(text)
-        if self._shape.front == "https":
-            shutil.copytree(self._shared.tls, self._folder / "certbot/conf/live/shop")
-        for name in sorted({*files.ci_images(self._shape, release.code)} - self._pushed):
-            archive = self._home / "image.tar"
-            archive.write_bytes(images.from_ci(self._shape, release.code, name))
-            self._holdfast("image", "push", str(archive), name).require_success()
-            self._pushed.add(name)
-
-    def _holdfast(self, *arguments: str) -> Result:
-        self._log.append((time.time(), f"$ holdfast {' '.join(arguments)}"))
-        variables = self._shared.builder | {"KUBECONFIG": str(self._kubeconfig)}
-        result = self._shared.commands.run(arguments, COMMAND_S, self._folder, variables)
-        self._log.append((time.time(), str(result)))
-        assert "Traceback" not in result.err, str(result)
-        return result
+        """Keep what is known of a failed seed."""
+        self._account.write_report(folder, summary, [*self._tracker.log, *self._visitors.log])
 
 
 def _settle(is_changing: Callable[[], object]) -> None:

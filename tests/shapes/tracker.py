@@ -109,6 +109,15 @@ class ProjectTracker(socketserver.ThreadingTCPServer):
         return [*self._processes.values()]
 
 
+class QueueOnlyTracker(ProjectTracker):
+    """A tracker that pings nobody, because a process that loses power neither answers nor ends."""
+
+    def register(self, stream: io.BufferedRWPair, process: RunningProcess) -> None:
+        self.log.append((time.time(), f"{process} starts"))
+        _send(stream, "ok")
+        _close(stream)
+
+
 class _Handler(socketserver.BaseRequestHandler):
     server: ProjectTracker
 
@@ -138,9 +147,11 @@ def _close(stream: io.BufferedRWPair) -> None:
 
 
 @contextlib.contextmanager
-def tracking(home: Namespace, address: str) -> Iterator[ProjectTracker]:
+def tracking(
+    home: Namespace, address: str, kind: type[ProjectTracker] = ProjectTracker
+) -> Iterator[ProjectTracker]:
     """Yield a tracker that listens on a free port of an address in the namespace `home`."""
-    with home.call(lambda: ProjectTracker(address)) as tracker:
+    with home.call(lambda: kind(address)) as tracker:
         threading.Thread(target=tracker.serve_forever).start()
         try:
             yield tracker
