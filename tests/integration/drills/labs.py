@@ -29,25 +29,36 @@ _INSTALL_UFW = "apt-get update && apt-get install --yes --no-remove --no-install
 
 
 class ClusterLayout(NamedTuple):
-    """The machines of a cluster, and how it gets its database."""
+    """The machines of a cluster, and what is done on them before their disks are saved."""
 
     name: str
     control: int
     workers: int
-    deploy_database: Callable[[InstalledCluster], None]
+    set_up: Callable[[InstalledCluster], None]
     storage: bool = False
+
+
+def _deploy_on_node(cluster: InstalledCluster, node: str) -> None:
+    packages.offer(cluster.machines, "ufw")
+    for name in cluster.names:
+        cluster.run(name, "env", "DEBIAN_FRONTEND=noninteractive", "sh", "-c", _INSTALL_UFW)
+    cluster.create()
+    applications.deploy_database(cluster, node=node)
+    applications.deploy_web(cluster)
 
 
 def _deploy_on_pool(cluster: InstalledCluster) -> None:
     from tests.integration.drills import pools
 
+    cluster.create()
     pools.set_up(cluster)
+    applications.deploy_web(cluster)
 
 
-SINGLE = ClusterLayout("single", 1, 0, partial(applications.deploy_database, node=FIRST))
-WITH_WORKER = ClusterLayout("worker", 1, 1, partial(applications.deploy_database, node="node-1"))
-TWO_MEMBERS = ClusterLayout("two", 2, 0, partial(applications.deploy_database, node=FIRST))
-REPLICATED = ClusterLayout("drill", 3, 1, partial(applications.deploy_database, node="node-1"))
+SINGLE = ClusterLayout("single", 1, 0, partial(_deploy_on_node, node=FIRST))
+WITH_WORKER = ClusterLayout("worker", 1, 1, partial(_deploy_on_node, node="node-1"))
+TWO_MEMBERS = ClusterLayout("two", 2, 0, partial(_deploy_on_node, node=FIRST))
+REPLICATED = ClusterLayout("drill", 3, 1, partial(_deploy_on_node, node="node-1"))
 POOL = ClusterLayout("pool", 1, 2, _deploy_on_pool, storage=True)
 
 
@@ -120,12 +131,6 @@ def _set_up(cluster: InstalledCluster, layout: ClusterLayout) -> None:
     for name in cluster.names:
         resolv_conf = machines.root(name) / "etc/resolv.conf"
         resolv_conf.write_text(f"nameserver {machines.lan.own_address}\n")
-    if not layout.storage:
-        packages.offer(machines, "ufw")
-        for name in cluster.names:
-            cluster.run(name, "env", "DEBIAN_FRONTEND=noninteractive", "sh", "-c", _INSTALL_UFW)
-    cluster.create()
-    layout.deploy_database(cluster)
-    applications.deploy_web(cluster)
+    layout.set_up(cluster)
     for name in cluster.names:
         cluster.run(name, "sh", "-c", "rm -rf /var/tmp/*.deb /var/tmp/debs")

@@ -47,12 +47,13 @@ class SourceUpdate:
 
     def apply(self, root: Path) -> None:
         """Update the machine that has this root directory, and is not running."""
-        for release in _RELEASES:
+        is_member = (root / _RELEASES[0]).exists()
+        for release in _RELEASES if is_member else _RELEASES[1:]:
             target = root / release / SITE_PACKAGES / "holdfast"
             shutil.copytree(self._staging, target, dirs_exist_ok=True)
             for name in self._deleted:
                 (target / name).unlink()
-        if (self._staging / "cli/features/machines").exists():
+        if is_member and (self._staging / "cli/features/machines").exists():
             python = f"/{_RELEASES[0]}/bin/python3"
             subprocess.run(["chroot", root, python, "-c", _WRITE_UNITS], check=True)
 
