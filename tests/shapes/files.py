@@ -16,6 +16,7 @@ RECYCLE_S = 12
 """How long a recycling worker runs."""
 _DATA = "/var/lib/postgresql/data"
 _UPLOADS = "/app/storage/uploads"
+_STATIC_ROOT = "/app/staticfiles"
 _NGINX = """\
 user nginx;
 pid /run/nginx.pid;
@@ -50,9 +51,10 @@ def code_files(code: CodeVersion) -> dict[str, str]:
 
 
 def ci_images(shape: ProjectShape, code: CodeVersion) -> list[str]:
-    """Return the names under which CI pushes the code. The last one is the worker's."""
+    """Return the names under which CI pushes the code: the web server's, and then any others."""
     names = {"built": (), "ci": ("shop",), "ci-each": ("shop", "shop-worker")}[shape.source]
-    return [f"{name}:{code.number}" for name in names]
+    others = ("frontend", "gateway") if shape.has_frontend else ()
+    return [f"{name}:{code.number}" for name in (*names, *others)]
 
 
 def project_files(shape: ProjectShape, release: DrawnRelease, tracker: str) -> dict[str, str]:
@@ -73,14 +75,19 @@ def project_files(shape: ProjectShape, release: DrawnRelease, tracker: str) -> d
         )
         files["db/init.sql"] = "CREATE EXTENSION citext;\n"
     if shape.front:
-        lines = [_OWN_HTTPS if shape.front == "https" else "listen 80;"]
-        if shape.assets:
-            lines.append("location /assets/ { root /srv/public; }")
-        if shape.has_uploads:
-            lines.append("location /uploads/ { root /srv; }")
-        lines.append("location / { proxy_pass http://web:8000; proxy_set_header Host $host; }")
-        files["nginx.conf"] = _NGINX.format("\n    ".join(lines))
+        files["nginx.conf"] = nginx_settings(shape)
     return files
+
+
+def nginx_settings(shape: ProjectShape) -> str:
+    """Return the text of nginx.conf."""
+    lines = [_OWN_HTTPS if shape.front == "https" else "listen 80;"]
+    if shape.assets:
+        lines.append("location /assets/ { root /srv/public; }")
+    if shape.has_uploads:
+        lines.append("location /uploads/ { root /srv; }")
+    lines.append("location / { proxy_pass http://web:8000; proxy_set_header Host $host; }")
+    return _NGINX.format("\n    ".join(lines))
 
 
 def _document(shape: ProjectShape, release: DrawnRelease, tracker: str) -> dict[str, Any]:
@@ -96,6 +103,8 @@ def _document(shape: ProjectShape, release: DrawnRelease, tracker: str) -> dict[
         service["environment"] = service.get("environment", {}) | {"TRACKER": tracker}
     if shape.front:
         services["nginx"] = _nginx(shape)
+    if shape.has_frontend:
+        services |= _frontend(shape, release, services["nginx"])
     for service in services.values():
         service.setdefault("restart", "unless-stopped")
     sources = (m.partition(":")[0] for each in services.values() for m in each.get("volumes", ()))
@@ -115,11 +124,11 @@ def _code_services(shape: ProjectShape, release: DrawnRelease) -> dict[str, Serv
         code["depends_on"] = code["depends_on"] | migrated
     services["web"] = code | _web(shape, release)
     if shape.assets == "web":
-        services["web"]["volumes"] = [*code["volumes"], "assets:/app/public"]
+        services["web"]["volumes"] = [*code["volumes"], _assets_mount(shape)]
     if shape.worker:
         worker = services["worker"] = code | {"command": "shop work"}
         if shape.source == "ci-each":
-            worker["image"] = f"holdfast.internal/{ci_images(shape, release.code)[-1]}"
+            worker["image"] = f"holdfast.internal/{ci_images(shape, release.code)[1]}"
         if shape.worker == "long-jobs":
             worker["stop_grace_period"] = "15m"
         if shape.worker == "recycling":
@@ -140,7 +149,7 @@ def _code(shape: ProjectShape, release: DrawnRelease) -> Service:
         environment["UPLOADS"] = _UPLOADS
         volumes.append(f"uploads:{_UPLOADS}")
     if shape.assets == "all":
-        volumes.append("assets:/app/public")
+        volumes.append(_assets_mount(shape))
     if shape.database == "sqlite":
         environment["DATABASE_URL"] = "sqlite:///app/data/db.sqlite3"
         volumes.append("data:/app/data")
@@ -154,6 +163,10 @@ def _code(shape: ProjectShape, release: DrawnRelease) -> Service:
     images = ci_images(shape, release.code)
     source = {"image": f"holdfast.internal/{images[0]}"} if images else {"build": "shop"}
     return source | {"environment": environment, "volumes": volumes, "depends_on": dependencies}
+
+
+def _assets_mount(shape: ProjectShape) -> str:
+    return f"assets:{_STATIC_ROOT if shape.filler else '/app/public'}"
 
 
 def _web(shape: ProjectShape, release: DrawnRelease) -> Service:
@@ -170,6 +183,8 @@ def _web(shape: ProjectShape, release: DrawnRelease) -> Service:
         web["healthcheck"] = _health_check("shop", "check")
     if shape.migration == "command":
         web["x-holdfast"] = {"release": "shop migrate"}
+    if shape.filler == "start":
+        web["command"] = f"shop start {_STATIC_ROOT}"
     return web
 
 
@@ -212,3 +227,18 @@ def _nginx(shape: ProjectShape) -> Service:
         volumes.append("uploads:/srv/uploads:ro")
     image = "localhost/nginx:1.28"
     return {"image": image, "ports": ports, "volumes": volumes, "depends_on": ["web"]}
+
+
+def _frontend(shape: ProjectShape, release: DrawnRelease, nginx: Service) -> dict[str, Service]:
+    """Return the frontend, and the team's image of nginx, which could write to its volumes."""
+    images = (f"holdfast.internal/{name}" for name in ci_images(shape, release.code)[-2:])
+    copier = {"command": "cp -r /app/public/. /output/", "volumes": ["assets:/output"]}
+    frontend = {"image": next(images), "restart": ""} | copier
+    volumes = [each.removesuffix(":ro") for each in nginx["volumes"] if not each.startswith(".")]
+    nginx = nginx | {"image": next(images), "volumes": volumes}
+    if shape.filler == "awaited-copier":
+        nginx["depends_on"] = {
+            "web": {"condition": "service_started"},
+            "frontend": {"condition": "service_completed_successfully"},
+        }
+    return {"frontend": frontend, "nginx": nginx}

@@ -19,8 +19,14 @@ from tests.shapes.projects import DATABASE_VERSIONS, CodeVersion, ProjectShape
 from tests.support.image_archives import SavedImage, TarEntry, saved, tar
 
 _PATH = "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_PROGRAMS = ("shop", "postgres", "pg_isready", "pg_dump", "certbot", "backup")
+_PROGRAMS = ("shop", "postgres", "pg_isready", "pg_dump", "certbot", "backup", "cp")
 _DATA = "/var/lib/postgresql/data"
+_NGINX = {
+    "Cmd": ["nginx", "-g", "daemon off;"],
+    "Env": [_PATH],
+    "ExposedPorts": {"80/tcp": {}},
+    "StopSignal": "SIGQUIT",
+}
 
 
 def ready_made() -> bytes:
@@ -30,18 +36,12 @@ def ready_made() -> bytes:
         "ExposedPorts": {"80/tcp": {}, "443/tcp": {}},
         "Volumes": {"/etc/letsencrypt": {}, "/var/lib/letsencrypt": {}},
     }
-    nginx = {
-        "Cmd": ["nginx", "-g", "daemon off;"],
-        "Env": [_PATH],
-        "ExposedPorts": {"80/tcp": {}},
-        "StopSignal": "SIGQUIT",
-    }
     return saved(
         [
             *map(_database, DATABASE_VERSIONS),
             _image("localhost/certbot:1", certbot),
             _image("localhost/volume-backup:1", {"Entrypoint": ["backup"]}),
-            SavedImage("localhost/nginx:1.28", nginx, [_nginx_layer()]),
+            SavedImage("localhost/nginx:1.28", _NGINX, [_nginx_layer()]),
         ]
     )
 
@@ -53,9 +53,12 @@ def bases() -> list[bytes]:
 
 
 def from_ci(shape: ProjectShape, code: CodeVersion, name: str) -> bytes:
-    """Return an archive of the code, as CI builds it."""
+    """Return an archive of the code, the frontend or the team's nginx, as CI builds it."""
     settings: dict[str, Any] = {"Cmd": ["shop", "serve"], "Labels": {"name": name}}
-    if shape.port == "image":
+    if name.startswith("gateway"):
+        text = TarEntry("etc/nginx/nginx.conf", files.nginx_settings(shape).encode(), 0o644)
+        return saved([SavedImage(name, settings | _NGINX, [_nginx_layer(), tar([text])])])
+    if shape.port == "image" and name.startswith("shop"):
         settings["ExposedPorts"] = {"8000/tcp": {}}
     folders = map(TarEntry, ("app", "app/public", "app/public/assets"))
     texts = files.code_files(code).items()

@@ -28,6 +28,15 @@ CHOICES: dict[str, tuple[Any, ...]] = {
     "backup": ("", "", "", "files", "dump"),
 }
 """The values of each field of a `ProjectShape`. A repeated one is more likely."""
+_START_SCRIPT = {"front": "nginx", "migration": "start", "filler": "start", "assets": "web"}
+_FRONTEND = {"front": "nginx", "source": "ci", "filler": "copier", "assets": "web"}
+FIXED_PARTS: dict[range, dict[str, str]] = {
+    range(201, 205): _START_SCRIPT,
+    range(205, 207): _START_SCRIPT | {"assets": "all", "worker": "plain"},
+    range(207, 210): _FRONTEND,
+    range(210, 213): _FRONTEND | {"filler": "awaited-copier"},
+}
+"""The parts that some seeds have whatever they draw. They are common in teams' production files."""
 
 
 class ProjectShape(NamedTuple):
@@ -46,7 +55,7 @@ class ProjectShape(NamedTuple):
     scheduler: str
     """One that is "lingering" ignores SIGTERM."""
     migration: str
-    """It is a release command, or a service that the others wait for."""
+    """It is a release command, a service that the others wait for, or in the web server's start."""
     has_uploads: bool
     assets: str
     """Which of the code's services mount the volume from which nginx serves the image's files."""
@@ -54,6 +63,17 @@ class ProjectShape(NamedTuple):
     has_database_check: bool
     backup: str
     """The helper copies the volumes' files, or dumps the database with the database's image."""
+    filler: str = ""
+    """What copies the assets into their volume, if no image has them at the volume's path.
+
+    It is the web server's start script, or a frontend's image that exits then, for which nginx may
+    wait. With a frontend, CI also pushes nginx with its settings in each release.
+    """
+
+    @property
+    def has_frontend(self) -> bool:
+        """Whether the pages are files that a service of their own copies."""
+        return self.filler.endswith("copier")
 
     @property
     def has_database_server(self) -> bool:
@@ -112,7 +132,9 @@ class DrawnRelease(NamedTuple):
 def draw(seed: int) -> tuple[ProjectShape, list[DrawnRelease]]:
     """Return a project, and its first deploy with two or three later releases."""
     rng = random.Random(seed)
-    shape = _consistent(ProjectShape(**{name: rng.choice(each) for name, each in CHOICES.items()}))
+    parts = {name: rng.choice(each) for name, each in CHOICES.items()}
+    parts |= next((fixed for seeds, fixed in FIXED_PARTS.items() if seed in seeds), {})
+    shape = _consistent(ProjectShape(**parts))
     releases = [
         DrawnRelease(ReleaseKind.GOOD, CodeVersion(1, ReleaseKind.GOOD), DATABASE_VERSIONS[0])
     ]

@@ -56,7 +56,7 @@ def _seen(exit_code, code):
 SUCCESS, ROLLBACK = _seen(0, 2), _seen(1, 1)
 
 
-@pytest.mark.parametrize("name", ProjectShape._fields)
+@pytest.mark.parametrize("name", projects.CHOICES)
 def test_the_seeds_cover_every_choice(name):
     counts = Counter(getattr(shape, name) for shape, _ in DRAWN)
     assert counts.keys() == set(projects.CHOICES[name])

@@ -61,7 +61,9 @@ class SiteVisitors:
         requests = [page := self._send("GET", PAGE)]
         if page.has_failed:
             return requests
-        if self._shape.assets:
+        if self._shape.has_frontend:  # Its page is a file that keeps its name.
+            requests.append(page := self._send("GET", STYLESHEET))
+        if self._shape.assets and not page.has_failed:
             requests.append(self._asset_of(page.body))
         number = next(self._numbers)
         if number % 3 == 1:

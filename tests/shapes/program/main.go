@@ -32,6 +32,8 @@ func main() {
 	case "pg_isready":
 		_, err := ask("unix", databaseSocket, "has nothing")
 		must(err)
+	case "cp":
+		copyFolder(os.Args[2], os.Args[3])
 	case "certbot":
 		write("/var/www/certbot/.well-known/acme-challenge/token", "challenge")
 		report("certbot", "1")
@@ -51,6 +53,21 @@ func must(err error) {
 func write(path, text string) {
 	must(os.MkdirAll(filepath.Dir(path), 0o755))
 	must(os.WriteFile(path, []byte(text), 0o644))
+}
+
+// copyFolder replaces each file in one step, so that no visitor gets half of one.
+func copyFolder(source, target string) {
+	must(filepath.WalkDir(source, func(path string, entry os.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		name, _ := filepath.Rel(source, path)
+		text, err := os.ReadFile(path)
+		must(err)
+		temporary := filepath.Join(target, fmt.Sprint(name, time.Now().UnixNano()))
+		write(temporary, string(text))
+		return os.Rename(temporary, filepath.Join(target, name))
+	}))
 }
 
 func seconds(variable string) time.Duration {

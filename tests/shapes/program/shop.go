@@ -29,6 +29,9 @@ func shop(command string) {
 	case "serve":
 		start("web")
 		serve("tcp", ":8000", stopping, answer)
+	case "start":
+		start("web", migrate, func() { copyFolder("/app/public", os.Args[2]) })
+		serve("tcp", ":8000", stopping, answer)
 	case "work":
 		start("worker")
 		work()
@@ -39,8 +42,12 @@ func shop(command string) {
 	}
 }
 
-func start(service string) {
+// start runs the steps of a start script, and then loads the code.
+func start(service string, steps ...func()) {
 	report(service, version)
+	for _, step := range steps {
+		step()
+	}
 	delay := seconds("START_S")
 	if kind == "slow" {
 		delay += 5 * time.Second
