@@ -6,8 +6,9 @@ work.
 
 Its rules: `filters` decides which nodes are feasible, `scores` rates them, and `ranking` keeps
 those results for each shape. `affinity_terms`, `affinity_index` and `interpod` implement pod
-affinity and topology spread, and `volumebinding` the constraints of volumes. `placement` applies
-all of them to a batch of pods, and `gang_placement` to a PodGroup.
+affinity and topology spread, `volumebinding` the constraints of volumes, and `application_volumes`
+their preferred node. `placement` applies all of them to a batch of pods, and `gang_placement` to a
+PodGroup.
 
 Its flow: `queue` and `gangs` hold the pending pods, `retries` requeues unschedulable ones,
 `preemption` makes room, `intents` builds the writes, and `scheduler` coordinates them. All of these

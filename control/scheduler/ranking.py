@@ -294,8 +294,10 @@ class NodeRanking:
             )
 
     def _apply_volume_constraints(self) -> None:
-        """Reject the nodes that do not satisfy the volume constraints."""
+        """Reject the nodes that do not satisfy the volume constraints, and favor their node."""
         table = self._table
+        if (preferred := table.slots.get(self.volume_constraints.preferred_node)) is not None:
+            self._base[preferred] += scores.VOLUMES_WEIGHT
         if self.volume_constraints.obstacle:
             self._reject(np.ones(table.capacity, np.bool_), self.volume_constraints.obstacle)
         for constraint in self.volume_constraints.constraints:

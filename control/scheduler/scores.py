@@ -35,6 +35,8 @@ Floats = npt.NDArray[np.float64]
 SPREAD_WEIGHT = 200.0
 PREFERENCE_WEIGHT = 200.0
 TAINT_WEIGHT = 300.0
+VOLUMES_WEIGHT = 500.0
+"""The score of the node with an application's volumes. It outweighs use, images and spread."""
 USE_WEIGHT = 100.0
 """The weight of the score for resource use."""
 SESSION_WEIGHT = 5.0

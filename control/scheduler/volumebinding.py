@@ -25,6 +25,7 @@ from holdfast.api.objects.storage.claims import holding_move
 from holdfast.api.values import quantity
 from holdfast.control.cache.indexes import CLAIM, FREE
 from holdfast.control.registry.intents import Intent
+from holdfast.control.scheduler import application_volumes
 from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
@@ -70,6 +71,8 @@ class VolumeConstraints(NamedTuple):
     constraints: tuple[NodeConstraint, ...] = ()
     unbound_claims: tuple[ClaimKey, ...] = ()
     """The unbound claims, which are bound once a node has been chosen."""
+    preferred_node: str = ""
+    """The node that should get those claims if it is feasible, or ""."""
 
 
 class BindingProgress(Enum):
@@ -122,7 +125,8 @@ def compute_constraints(
         if driver:
             constraints += _driver_constraints(view, driver, volumes, claim_users)
     constraints += _colocation_constraints(view, shape, claim_users)
-    return VolumeConstraints("", tuple(constraints), tuple(unbound))
+    preferred = application_volumes.preferred_node(view, shape, unbound, claim_users)
+    return VolumeConstraints("", tuple(constraints), tuple(unbound), preferred)
 
 
 def constraints_after_preemption(
