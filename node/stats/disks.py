@@ -93,7 +93,20 @@ def size_of(top: str) -> DirectorySize:
 
     Files that vanish during the walk, or whose paths are too long, are not counted.
     """
-    blocks, inodes, hard_linked_inodes, pending = 0, 0, set(), [top]
+    blocks, inodes, hard_linked_inodes = 0, 0, set()
+    for _, entry_stat in walk(top):
+        if entry_stat.st_nlink > 1 and not stat.S_ISDIR(entry_stat.st_mode):
+            if entry_stat.st_ino in hard_linked_inodes:
+                continue
+            hard_linked_inodes.add(entry_stat.st_ino)
+        blocks += entry_stat.st_blocks
+        inodes += 1
+    return DirectorySize(blocks * 512, inodes)
+
+
+def walk(top: str) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the path and the status of all that is below a directory, on its file system."""
+    pending = [top]
     with contextlib.suppress(OSError):
         device = os.lstat(top).st_dev
         while pending:
@@ -102,13 +115,7 @@ def size_of(top: str) -> DirectorySize:
                     continue
                 if stat.S_ISDIR(entry_stat.st_mode):
                     pending.append(path)
-                elif entry_stat.st_nlink > 1:
-                    if entry_stat.st_ino in hard_linked_inodes:
-                        continue
-                    hard_linked_inodes.add(entry_stat.st_ino)
-                blocks += entry_stat.st_blocks
-                inodes += 1
-    return DirectorySize(blocks * 512, inodes)
+                yield path, entry_stat
 
 
 def _scan_directory(path: str) -> Iterator[tuple[str, os.stat_result]]:

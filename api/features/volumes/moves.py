@@ -17,6 +17,7 @@ FEATURE = "VolumeMoves"
 FINALIZER = "holdfast.dev/volume-move"
 """Keeps a VolumeMove until it holds no volume and its nodes have cleaned up."""
 VOLUMES_MAX = 16
+ACCESS_MODES_MAX = 256
 
 RECONCILING, COMPLETE, FAILED, CLEANED_UP = "Reconciling", "Complete", "Failed", "CleanedUp"
 """The condition types."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from holdfast.api.features.volumes import moves
 from holdfast.api.messages import set_defaults
 from holdfast.api.values import names
 
@@ -23,12 +24,18 @@ def default(move: VolumeMove) -> None:
 
 
 def validate(move: VolumeMove, errors: FieldErrors) -> None:
-    """Validate the names and the time limits."""
+    """Validate the names, the access modes and the time limits."""
     spec = move.spec
     errors.name("spec.claimName", spec.claimName, names.subdomain(spec.claimName))
     for field in ("targetNode", "targetStorageClassName"):
         if name := getattr(spec, field):
             errors.rule(f"spec.{field}", name, names.subdomain(name))
+    if spec.accessModes and not spec.targetStorageClassName:
+        errors.forbidden("spec.accessModes", "they can change only with targetStorageClassName")
+    if len(spec.accessModes) > moves.ACCESS_MODES_MAX:
+        errors.too_many("spec.accessModes", len(spec.accessModes), moves.ACCESS_MODES_MAX)
+    for claim, mode in sorted(spec.accessModes.items())[: moves.ACCESS_MODES_MAX]:
+        errors.one_of(f"spec.accessModes[{claim}]", mode, ("ReadWriteMany", "ReadWriteOnce"))
     for field in ("activeDeadlineSeconds", "downtimeLimitSeconds"):
         errors.between(f"spec.{field}", getattr(spec, field), 1, _SECONDS_MAX)
     errors.not_negative("spec.ttlSecondsAfterFinished", spec.ttlSecondsAfterFinished)

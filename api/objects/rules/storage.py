@@ -190,6 +190,8 @@ def validate_claim_update(
         _copy_field(masked_spec, old.spec, "volumeName")
     if is_rebound or not claims.specifies_class(old):
         _copy_field(masked_spec, old.spec, "storageClassName")
+    if is_rebound:
+        masked_spec.accessModes[:] = old.spec.accessModes
     old_request = old.spec.resources.requests.get(matching.STORAGE)
     if old.status.phase == "Bound":
         _copy_field(masked_spec, old.spec, "volumeAttributesClassName")

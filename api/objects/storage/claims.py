@@ -66,7 +66,8 @@ RESTORE_HELPER_PREFIX = "holdfast-restore-"
 REBOUND_TO = "holdfast.dev/rebound-to"
 """The claim annotation that names the volume by which a move or a standby has replaced its own.
 
-The write that changes it may change the claim's volume and class. Admission ignores users' changes.
+The write that changes it may change the claim's volume, class and access modes. Admission ignores
+users' changes.
 """
 RESTORED_FOR = "holdfast.dev/restored-for"
 """The annotation of a completely filled PersistentVolume: the UID of the claim that it is for."""

@@ -79,6 +79,7 @@ def keep_binding(
     former = _former_classes(old)
     if former and (class_of(new) in former or not claims.specifies_class(new)):
         _set_class(new, class_of(old))
+        new.spec.accessModes[:] = old.spec.accessModes  # They may have changed with the class.
 
 
 def _former_classes(claim: core.PersistentVolumeClaim) -> list[str]:

@@ -57,13 +57,17 @@ class VolumeUsageService:
             raise ApiError(Reason.BAD_REQUEST, f"name a namespace, and at most {CLAIMS_MAX} claims")
         recording.record_read("list", claims.CLAIMS, request.namespace)
         authorize(caller, "list", claims.CLAIMS, namespace=request.namespace, view=self._view)
-        found = (self.usage_of(request.namespace, name) for name in request.claims)
+        namespace, inspect = request.namespace, request.inspect
+        found = (self.usage_of(namespace, name, inspect=inspect) for name in request.claims)
         return wire.MeasureVolumesReply(claims=await asyncio.gather(*found))
 
-    async def usage_of(self, namespace: str, claim: str) -> wire.ClaimUsage:
+    async def usage_of(
+        self, namespace: str, claim: str, *, inspect: bool = False
+    ) -> wire.ClaimUsage:
         """Return the usage of one claim, or why that is unknown. It authorizes nobody."""
         try:
             node, query = self._locate(namespace, claim)
+            query.inspect = inspect
             async with concurrency.timeout(TIMEOUT_S), self._seats:
                 stream = await self._streams.open(node, Ticket(volume_usage=query))
                 try:

@@ -22,6 +22,7 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.messages import copy_of
 from holdfast.api.rpc.v1.sessions_pb2 import Frame, Ticket
 from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage, NodeVolumeQuery
+from holdfast.node.features.volumes import contents
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.stats import disks
 from holdfast.node.streams.dial import TicketStream
@@ -58,7 +59,7 @@ class VolumeMeter:
         self._would_keep_deleted = would_keep_deleted
         self._volumes_dir, self._machines = volumes_dir, machines
         self._pod_directory = pod_directory
-        self._measurements: dict[tuple[Path, bool], _Measurement] = {}
+        self._measurements: dict[tuple[Path, bool, bool], _Measurement] = {}
 
     async def serve(self, ticket: Ticket, stream: TicketStream) -> None:
         """Answer a ticket. Raises ApiError."""
@@ -67,7 +68,7 @@ class VolumeMeter:
 
     async def measure(self, query: NodeVolumeQuery) -> ClaimUsage:
         """Return what is known about a volume within `WAIT_S`. Raises ApiError."""
-        key, now = (self._path_of(query), query.shares_disk), time.monotonic()
+        key, now = (self._path_of(query), query.shares_disk, query.inspect), time.monotonic()
         kept = self._measurements = {
             each: found
             for each, found in self._measurements.items()
@@ -98,10 +99,10 @@ class VolumeMeter:
         raise ApiError(Reason.NOT_FOUND, "nothing that runs has mounted it")
 
 
-def _run(path: Path, shares_disk: bool, measurement: _Measurement) -> None:
+def _run(path: Path, shares_disk: bool, inspects: bool, measurement: _Measurement) -> None:
     started_at = time.monotonic()
     try:
-        for usage in _steps(path, shares_disk=shares_disk):
+        for usage in _steps(path, shares_disk=shares_disk, inspects=inspects):
             measurement.usage = usage
     except OSError as error:
         measurement.usage = ClaimUsage(unknown=f"it cannot be read: {error.strerror}")
@@ -111,7 +112,7 @@ def _run(path: Path, shares_disk: bool, measurement: _Measurement) -> None:
         measurement.expires_at.set_result(now + rest_s)
 
 
-def _steps(path: Path, *, shares_disk: bool) -> Iterator[ClaimUsage]:
+def _steps(path: Path, *, shares_disk: bool, inspects: bool) -> Iterator[ClaimUsage]:
     """Yield ever more complete results. Raises OSError."""
     if path.is_block_device():
         yield ClaimUsage(unknown="it is a block device")
@@ -129,3 +130,6 @@ def _steps(path: Path, *, shares_disk: bool) -> Iterator[ClaimUsage]:
         yield usage(unknown="its files are still being counted")
         used_bytes = disks.size_of(str(path)).size_bytes
     yield usage(used_bytes=used_bytes)
+    if inspects:
+        files, unshareable = contents.inspect(str(path))
+        yield usage(used_bytes=used_bytes, files=files, unshareable=unshareable)

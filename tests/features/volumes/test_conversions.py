@@ -129,6 +129,40 @@ async def test_a_claim_keeps_its_identity_in_both_directions(scenario: Conversio
     assert (len(scenario.driver.volumes), scenario.helpers()) == (1, [])
 
 
+async def test_a_claim_can_become_shared_and_exclusive_again(scenario: ConversionScenario) -> None:
+    def state(name: str) -> tuple[Any, ...]:
+        claim = world.get(claims.CLAIMS, name)
+        volume = world.get(claims.VOLUMES, claim.spec.volumeName)
+        assert claim.spec.accessModes == volume.spec.accessModes == claim.status.accessModes
+        return *claim.spec.accessModes, colocation.peers(claim.metadata.annotations)
+
+    def as_in_the_manifest(claim: Any) -> None:
+        claim.spec.storageClassName, claim.spec.accessModes[:] = "local", ["ReadWriteOnce"]
+
+    world, peers = scenario.world, {colocation.ANNOTATION: "data,wal"}
+    for name in ("data", "wal"):
+        await world.change(claims.CLAIMS, name, lambda c: c.metadata.annotations.update(peers))
+    await scenario.convert(**TO_POOL, accessModes={"data": "ReadWriteMany"})
+    await world.change(claims.CLAIMS, "data", as_in_the_manifest)
+    assert (state("data"), state("wal")) == (("ReadWriteMany", []), ("ReadWriteOnce", ["wal"]))
+    await scenario.convert(**TO_NODE, accessModes={"data": "ReadWriteOnce"})
+    assert state("data") == ("ReadWriteOnce", [])
+
+
+@pytest.mark.parametrize(
+    ("spec", "message"),
+    [
+        ({"accessModes": {"data": "ReadWriteMany"}}, "only with targetStorageClassName"),
+        (TO_POOL | {"accessModes": {"data": "Shared"}}, r"accessModes\[data\]: Unsupported"),
+    ],
+)
+async def test_wrong_access_modes_are_refused(
+    scenario: ConversionScenario, spec: Any, message: str
+) -> None:
+    with pytest.raises(ApiError, match=message):
+        await scenario.create(**spec)
+
+
 @pytest.mark.parametrize("step", STEPS[1:])
 async def test_a_cancelled_conversion_leaves_nothing(
     scenario: ConversionScenario, step: str

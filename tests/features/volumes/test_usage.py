@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import sqlite3
+import stat
 from pathlib import Path
 
 import pytest
@@ -47,3 +50,35 @@ async def test_the_node_says_whether_a_deleted_volume_would_have_room(tmp_path: 
     for directory, is_short in (("pvc-1", False), ("lost", True)):
         usage = await meter.measure(NodeVolumeQuery(directory=directory, shares_disk=True))
         assert usage.no_room_if_deleted == is_short
+
+
+def _database(path: Path) -> None:
+    with contextlib.closing(sqlite3.connect(path)) as connection:
+        connection.execute("create table orders (number)")
+
+
+def _socket(path: Path) -> None:
+    os.mknod(path, stat.S_IFSOCK)
+
+
+@pytest.mark.parametrize(
+    ("name", "make", "found"),
+    [
+        ("photo.db", lambda path: path.write_bytes(bytes(4096)), ""),
+        ("link", lambda path: path.symlink_to("/dev/log"), ""),
+        ("state", _database, "an SQLite database"),
+        ("database.sqlite", Path.touch, "an SQLite database"),
+        ("lock.mdb", Path.touch, "an LMDB database"),
+        ("php-fpm", _socket, "a Unix socket"),
+        ("commands", os.mkfifo, "a named pipe"),
+    ],
+)
+async def test_an_inspection_finds_what_needs_one_machine(
+    tmp_path: Path, name, make, found
+) -> None:
+    (tmp_path / "pvc-1/below").mkdir(parents=True)
+    make(tmp_path / "pvc-1/below" / name)
+    meter = VolumeMeter(tmp_path, {}, tmp_path.joinpath)
+    assert not (await meter.measure(NodeVolumeQuery(directory="pvc-1"))).HasField("files")
+    usage = await meter.measure(NodeVolumeQuery(directory="pvc-1", inspect=True))
+    assert (usage.files, usage.unshareable) == (2, found)

@@ -69,14 +69,19 @@ def build_helper_claim(
     view: ClusterView, move: VolumeMove, moved: MovedVolume
 ) -> core.PersistentVolumeClaim:
     """Return the claim for a new replicated volume. Raises UnmovableError."""
-    spec = claim_of(view, move, moved).message.spec
+    claim = claim_of(view, move, moved).message
     helper = core.PersistentVolumeClaim(metadata=_helper_metadata(move, moved))
     helper.metadata.annotations[claims.SELECTED_NODE] = move.status.sourceNode
     helper.spec.storageClassName = move.spec.targetStorageClassName
-    helper.spec.resources.CopyFrom(spec.resources)
-    helper.spec.accessModes.extend(spec.accessModes)
+    helper.spec.resources.CopyFrom(claim.spec.resources)
+    helper.spec.accessModes.extend(_access_modes(move, claim))
     helper_pods.make_writable(helper)
     return helper
+
+
+def _access_modes(move: VolumeMove, claim: core.PersistentVolumeClaim) -> list[str]:
+    mode = move.spec.accessModes.get(claim.metadata.name)
+    return [mode] if mode else [*claim.spec.accessModes]
 
 
 def build_helper_pod(move: VolumeMove, moved: MovedVolume) -> core.Pod:
@@ -116,11 +121,17 @@ def claim_update(view: ClusterView, move: VolumeMove, moved: MovedVolume) -> Int
     entry = claim_of(view, move, moved)
     volume = moved.targetVolumeName or helper_name(move, moved)
     claim = rebinding.rebound_claim(entry, volume, move.spec.targetStorageClassName)
+    claim.spec.accessModes[:] = _access_modes(move, claim)
     annotations = claim.metadata.annotations
-    is_exclusive = moves.enters_pool(move) and not helper_pods.is_shared(claim)
-    if is_exclusive and colocation.ANNOTATION not in annotations:
+    if moves.enters_pool(move) and helper_pods.is_shared(claim):
+        annotations.pop(colocation.ANNOTATION, None)
+    elif moves.enters_pool(move):
         # The directory kept the claim's pods together, and only one node can mount the new volume.
-        annotations[colocation.ANNOTATION] = moved.claimName
+        modes = move.spec.accessModes
+        peers = (
+            each for each in colocation.peers(annotations) if modes.get(each) != "ReadWriteMany"
+        )
+        annotations[colocation.ANNOTATION] = ",".join(peers) or moved.claimName
     return Intent.update_of(entry, claim)
 
 
