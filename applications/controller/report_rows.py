@@ -111,7 +111,7 @@ def report_of(
     now: float,
 ) -> wire.ApplicationReport:
     """Return the parts that a request asks for. `problems` are by workload. Raises ApiError."""
-    parts, live = {*request.parts}, _own_objects(identity_of(request), sources)
+    parts, live = {*request.parts}, own_objects(identity_of(request), sources)
     deployed = services.services_in(sources, live)
     chosen = services.select(sources, deployed, request.services) if request.services else deployed
     shown, pods = {each.name for each in chosen}, [entry.message for entry in sources.pods]
@@ -196,7 +196,7 @@ def _state_of(
     return ServiceState.FAILING if has_problem else state
 
 
-def _own_objects(
+def own_objects(
     identity: ApplicationSpec, sources: ReportSources
 ) -> dict[ObjectName, UnknownObject]:
     """Return the workloads, Ingresses and claims that have not only inherited their labels."""

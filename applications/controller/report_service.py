@@ -1,7 +1,8 @@
 """The gRPC method Applications/Report, which answers from the cache of any control node.
 
-A report has only what comes from objects that its caller may list, and never reads a Secret (I15).
-Those objects are selected in time slices. One report at a time decodes them, in a thread (I18).
+A report has only what comes from objects that its caller may list, apart from what
+`machine_report` says, and never reads a Secret (I15). Those objects are selected in time slices.
+One report at a time decodes them, in a thread (I18).
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.rpc.v1 import applications_pb2 as wire
 from holdfast.api.rpc.v1.planning_pb2 import WhyReply, WhyRequest
-from holdfast.applications.controller import report_rows
+from holdfast.applications.controller import footprints, report_rows
 from holdfast.applications.controller.report_rows import ReportSources
 from holdfast.applications.model import kinds, layouts, names, records
 from holdfast.control.access.authorization import authorize, decide
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import Application
     from holdfast.api.identity import Identity
     from holdfast.api.transport.handlers import MethodHandler
+    from holdfast.applications.controller.machine_report import MachineReporter
     from holdfast.applications.model.layouts import ApplicationLayout
     from holdfast.applications.model.names import ObjectName
     from holdfast.control.cache import Cache, CacheEntry
@@ -42,10 +44,10 @@ NAME_MAX = 253
 
 _POD = "Pod"
 _PARTS_THAT_READ = {
-    _POD: {wire.REPORT_STATES, wire.REPORT_CONTAINERS, wire.REPORT_PODS},
-    "Service": {wire.REPORT_NODE_PORTS},
-    "Ingress": {wire.REPORT_HOSTS, wire.REPORT_ROLES},
-    names.CLAIM: {wire.REPORT_VOLUMES},
+    _POD: {wire.REPORT_STATES, wire.REPORT_CONTAINERS, wire.REPORT_PODS, wire.REPORT_MACHINES},
+    "Service": {wire.REPORT_NODE_PORTS, wire.REPORT_MACHINES},
+    "Ingress": {wire.REPORT_HOSTS, wire.REPORT_ROLES, wire.REPORT_MACHINES},
+    names.CLAIM: {wire.REPORT_VOLUMES, wire.REPORT_MACHINES},
 }
 """The kinds besides the workloads."""
 
@@ -60,11 +62,12 @@ class ReportService:
         why: Why,
         barrier: Callable[[], Awaitable[object]],
         clock: Callable[[], float],
+        machines: MachineReporter,
     ) -> None:
         """`barrier` returns once the cache has every write that was acknowledged before."""
         self._cache, self._rpc, self._barrier, self._clock = cache, rpc, barrier, clock
         self._why = flow_controlled(rpc.flow_control, why, lambda _: costs.SEATS_MAX)
-        self._turn = asyncio.Lock()
+        self._machines, self._turn = machines, asyncio.Lock()
 
     def handler(self) -> MethodHandler:
         """Return the handler of the method."""
@@ -78,8 +81,9 @@ class ReportService:
         recording.record_read("list", "", request.namespace)
         _validate(request)
         problems: dict[ObjectName, str] = {}
-        if wire.REPORT_STATES in request.parts:
+        if not {wire.REPORT_STATES, wire.REPORT_MACHINES}.isdisjoint(request.parts):
             await self._rpc.require()
+        if wire.REPORT_STATES in request.parts:
             problems = await self._diagnose(request, caller)
         return await self._make(request, caller, problems)
 
@@ -114,7 +118,13 @@ class ReportService:
                 sources = await _read(self._cache, request, caller)
                 arguments = request, sources, problems, self._clock()
                 work = asyncio.to_thread(report_rows.report_of, *arguments)
-                return await concurrency.uninterrupted(work)
+                report = await concurrency.uninterrupted(work)
+                if wire.REPORT_MACHINES not in request.parts:
+                    return report
+                located = asyncio.to_thread(footprints.of, request, sources)
+                footprint = await concurrency.uninterrupted(located)
+            await self._machines.add_to(report, footprint)
+            return report
 
 
 def _validate(request: wire.ApplicationReportRequest) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.objects import old_releases
 from holdfast.api.transport.handlers import ServiceHandler
+from holdfast.applications.controller.machine_report import MachineReporter
 from holdfast.applications.controller.migration import leftovers
 from holdfast.applications.controller.plan_service import PlanService
 from holdfast.applications.controller.report_service import ReportService
@@ -42,7 +43,8 @@ def register(manager: ControlManager) -> None:
 def _services(manager: ControlManager, rpc: RpcGuards) -> list[ServiceHandler]:
     cache = manager.cache
     why = PlanningService(manager.planner, cache, *rpc).why
-    reports = ReportService(cache, rpc, why, manager.engine.barrier, manager.clock)
+    machines = MachineReporter(cache, manager.planner, manager.group.members, bool(manager.peers))
+    reports = ReportService(cache, rpc, why, manager.engine.barrier, manager.clock, machines)
     methods = {"Plan": PlanService(cache, rpc).handler(), "Report": reports.handler()}
     return [ServiceHandler(SERVICE, methods)]
 

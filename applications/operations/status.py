@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.client.caller import CALL_TIMEOUT_S
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.rpc.v1.applications_pb2 import (
+    REPORT_MACHINES,
     REPORT_STATES,
     ApplicationReport,
     ApplicationReportRequest,
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from holdfast.applications.operations.client import ApplicationClient
 
 DIAGNOSES_S = 120.0
-"""How long a report may take for which the leader diagnoses each service."""
+"""How long a report may take for which the leader examines each service."""
 
 
 async def report(
@@ -44,7 +45,7 @@ async def report(
         services=services,
         omit_forbidden=omit_forbidden,
     )
-    timeout_s = DIAGNOSES_S if REPORT_STATES in parts else CALL_TIMEOUT_S
+    timeout_s = DIAGNOSES_S if {REPORT_STATES, REPORT_MACHINES} & {*parts} else CALL_TIMEOUT_S
     try:
         found: ApplicationReport = await application.client.unary(
             f"/{SERVICE}/Report", request, ApplicationReport.FromString, timeout_s=timeout_s

@@ -17,7 +17,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.kinds.columns.storage import node_of
@@ -53,11 +53,12 @@ class NodeFailover:
         view: ClusterView,
         node: core.Node,
         defaults: DefaultTolerations = tainteviction.DEFAULTS,
+        replaced: Container[str] = (),
     ) -> None:
+        """`replaced` has the UIDs of pods that a forecast treats as being deleted already."""
         self._view = view
-        self.users = {
-            user.entry.message.metadata.uid: user for user in _users(view, node, defaults)
-        }
+        users = _users(view, node, defaults, replaced)
+        self.users = {user.entry.message.metadata.uid: user for user in users}
         """The users by their pod's UID."""
         self._by_attachment: dict[str, list[ReplicatedVolumeUser]] = {}
         for user in self.users.values():
@@ -95,7 +96,7 @@ class NodeFailover:
 
 
 def _users(
-    view: ClusterView, node: core.Node, defaults: DefaultTolerations
+    view: ClusterView, node: core.Node, defaults: DefaultTolerations, replaced: Container[str]
 ) -> Iterator[ReplicatedVolumeUser]:
     for entry in view.by_index("pods", "spec.nodeName", node.metadata.name):
         pod: core.Pod = entry.message
@@ -110,7 +111,8 @@ def _users(
         fate = tainteviction.unreachable_fate(view, pod, node)
         fails_over = fate is UnreachableFate.FAILED_OVER
         until = tainteviction.failover_at(pod, node)
-        if not entry.is_deleting and not (fails_over and _has_destination(view, pod)):
+        is_leaving = entry.is_deleting or pod.metadata.uid in replaced
+        if not is_leaving and not (fails_over and _has_destination(view, pod)):
             evicted_at = tainteviction.due_at(pod, node, fate, defaults)
             until = math.inf if evicted_at is None else max(until, evicted_at)
         is_bare = owners.controller_of(pod.metadata) is None

@@ -11,6 +11,7 @@ The `planner` module is the entry point for the RPC services. The other modules 
 - `readiness` waits until objects are ready.
 - `simulation` applies a change to a copy of the whole cluster state.
 - `drains` finds the pods that a drain would leave without a node.
+- `losses` predicts how long a node's pods would be missing if the node were lost.
 - `moves` and `rebalancing` find pods to move to emptier nodes.
 
 Only `rebalancer`, which starts such moves automatically, writes to the cluster.

@@ -53,8 +53,8 @@ async def find_stranded(
         await slices.pause()
         view.table.forget(key)
         entry = cache.get("pods", *key)
-        if entry is not None and _is_replaced(entry):
-            replaced.append((_replacement(cache, view, entry), entry))
+        if entry is not None and is_replaced(entry):
+            replaced.append((replacement_of(cache, view, entry), entry))
     stranded: Counter[tuple[str, str, str, str]] = Counter()
     for pending, entry in sorted(replaced, key=lambda pair: -pair[0].shape.priority):
         await slices.pause()
@@ -69,13 +69,13 @@ async def find_stranded(
     return reply
 
 
-def _is_replaced(entry: CacheEntry) -> bool:
+def is_replaced(entry: CacheEntry) -> bool:
     """Return whether the pod will get a replacement that this scheduler places."""
     pod: core.Pod = entry.message
     return bool(entry.owner) and readiness.pod_active(pod) and not intents.skip_reason(pod)
 
 
-def _replacement(cache: Cache, view: PlacementView, entry: CacheEntry) -> PendingPod:
+def replacement_of(cache: Cache, view: PlacementView, entry: CacheEntry) -> PendingPod:
     """Return the pod's replacement. It gets new ephemeral volumes, so they do not constrain it."""
     pod = core.Pod(
         metadata=entry.message.metadata, spec=file_handovers.untied(cache, entry.message).spec

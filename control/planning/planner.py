@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from holdfast.api.identity import Identity
     from holdfast.api.rpc.v1 import planning_pb2 as wire
     from holdfast.control.cache import Cache
+    from holdfast.control.planning.losses import LossForecast
     from holdfast.control.planning.overview.tracker import SuspectTracker
     from holdfast.control.planning.why import Readable
     from holdfast.control.registry import AddressRanges, IdGenerator
@@ -131,6 +132,15 @@ class Planner:
         return await drains.find_stranded(
             self._cache, self.node_table(), self._dependencies.rng(), nodes, pods
         )
+
+    async def losses(self) -> LossForecast:
+        """Return what predicts the loss of any one node. Raises the same error as `why`."""
+        await imports.preload("holdfast.control.planning.losses")
+        from holdfast.control.planning.losses import LossForecast
+
+        forecast = LossForecast(self._cache, self._dependencies.rng(), self._tolerations)
+        await forecast.load(self.node_table())
+        return forecast
 
     def live_data(self) -> Sequence[object]:
         """Return what health rules can get from `DiagnosisContext.find`, to read only."""

@@ -17,7 +17,7 @@ from tests.support.world import ADMIN
 
 ADA, RBAC = Identity("ada"), "rbac.authorization.k8s.io"
 EVERYTHING = wire.ReportPart.values()
-CACHED = [part for part in EVERYTHING if part != wire.REPORT_STATES]
+CACHED = [part for part in EVERYTHING if part not in (wire.REPORT_STATES, wire.REPORT_MACHINES)]
 
 
 async def deployed(described=None):

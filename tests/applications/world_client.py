@@ -4,22 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
 
 from holdfast.api import codec, kinds, selectors
 from holdfast.api.errors import ApiError, not_found
 from holdfast.api.identity import Identity
+from holdfast.api.objects import readiness
 from holdfast.api.patches.merge import merge_patch
 from holdfast.api.rpc.v1.cluster_pb2 import ClusterStatusReply
+from holdfast.applications.controller.machine_report import MachineReporter
 from holdfast.applications.controller.report_service import ReportService
 from holdfast.applications.operations import client
 from holdfast.control.cluster.manager import RpcGuards
 from holdfast.control.planning.planner import Planner
 from holdfast.control.registry.intents import Intent, IntentVerb
 from holdfast.control.rpc.planning import PlanningService
-from holdfast.control.scheduler.placement import PlacementView
+from holdfast.control.scheduler.affinity_terms import traits_of
+from holdfast.control.scheduler.placement import create_view
 from holdfast.control.store import formats
+from holdfast.control.store.replicated.members import MemberRole, MemberStatus, RaftMember
 from holdfast.control.verbs.flowcontrol.controller import FlowController
 from holdfast.control.verbs.verbs import RequireLeader, always_leader
 from tests.support.plans import dependencies
@@ -27,13 +32,28 @@ from tests.support.releases import NAME, Shop
 from tests.support.world import ADMIN, World
 
 
-def report_service(world: World, require: RequireLeader = always_leader) -> ReportService:
+def report_service(
+    world: World, require: RequireLeader = always_leader, voters: Sequence[str] = ()
+) -> ReportService:
     """Return the service of a control node whose cache is that of a world."""
-    planner = Planner(world.cache, dependencies(world))
-    planner.lead(PlacementView().table)
+    planner, view = Planner(world.cache, dependencies(world)), create_view(world.cache)
+    for node in world.all("nodes", ""):
+        view.table.set_node(node)
+    for entry in world.cache.list("pods"):
+        if (pod := entry.message).spec.nodeName and readiness.pod_active(pod):
+            shape = view.shapes.of(pod, entry.owner)
+            view.table.assume(entry.key[1:], pod.spec.nodeName, shape, traits_of(pod))
+    planner.lead(view.table)
     guards = RpcGuards(None, require, FlowController())
     why = PlanningService(planner, world.cache, *guards).why
-    return ReportService(world.cache, guards, why, lambda: asyncio.sleep(0), lambda: world.now)
+    members = [
+        MemberStatus(RaftMember(number, name, ""), MemberRole.VOTER, number == 1, 1.0)
+        for number, name in enumerate(voters, 1)
+    ]
+    machines = MachineReporter(world.cache, planner, lambda: members)
+    return ReportService(
+        world.cache, guards, why, lambda: asyncio.sleep(0), lambda: world.now, machines
+    )
 
 
 class WorldClient:

@@ -1,4 +1,4 @@
-"""`holdfast app status`: the release, the hosts, the services and the volumes on one screen."""
+"""`holdfast app status`: the release, hosts, services, volumes and machines on one screen."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from holdfast.api.kinds import cells
 from holdfast.api.rpc.v1 import applications_pb2 as wire
 from holdfast.api.values import quantity
 from holdfast.api.values.names import HUB, STORED_IMAGES
-from holdfast.applications.commands.app import maintenance, releases
+from holdfast.applications.commands.app import machines, maintenance, releases
 from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.commands.projects import completers
-from holdfast.applications.model import records
+from holdfast.applications.model import losses, records
 from holdfast.applications.operations import operations, status
 from holdfast.cli.output import reports
 from holdfast.system.text import escapes
@@ -30,7 +30,14 @@ if TYPE_CHECKING:
     from holdfast.api.rpc.v1.volume_usage_pb2 import ClaimUsage
     from holdfast.applications.operations.client import ApplicationClient
 
-_PARTS = wire.REPORT_STATES, wire.REPORT_HOSTS, wire.REPORT_VOLUMES, wire.REPORT_RELEASES
+_PARTS = (
+    wire.REPORT_STATES,
+    wire.REPORT_HOSTS,
+    wire.REPORT_VOLUMES,
+    wire.REPORT_RELEASES,
+    wire.REPORT_MACHINES,
+)
+_MACHINES_MAX = 5
 
 
 @click.command("status")
@@ -38,7 +45,7 @@ _PARTS = wire.REPORT_STATES, wire.REPORT_HOSTS, wire.REPORT_VOLUMES, wire.REPORT
 @reports.flag
 @with_application
 async def command(application: ApplicationClient, wanted: Sequence[str], *, as_json: bool) -> None:
-    """Show what runs, what is wrong, and how full each volume is."""
+    """Show what runs where, what is wrong, and what the loss of each machine would do."""
     report = await status.report(application, *_PARTS, services=wanted)
     usages, now = await status.measure(application, report.volumes), time.time()
     services = [each for each in report.services if each.is_chosen]
@@ -49,12 +56,15 @@ async def command(application: ApplicationClient, wanted: Sequence[str], *, as_j
         click.echo(escapes.printable(line))
     if services:
         click.echo()
-        header = ["SERVICE", "STATE", "READY", "RESTARTS", "UPTIME", "IMAGE"]
+        header = ["SERVICE", "STATE", "READY", "RESTARTS", "UPTIME", "IMAGE", "MACHINES"]
         reports.print_table(header, [_service_row(each, now) for each in services])
     if report.volumes:
         click.echo()
-        header = ["VOLUME", "USED", "FREE", "FULL", "SERVICES"]
+        header = ["VOLUME", "USED", "FREE", "FULL", "SERVICES", "MACHINE"]
         reports.print_table(header, [*map(_volume_row, report.volumes, usages)])
+    if report.machines:
+        click.echo()
+        machines.print_losses(report, now)
     if notes := [*_notes(application, report, services, usages)]:
         click.echo("\n".join(("", *map(escapes.printable, notes))))
 
@@ -80,6 +90,7 @@ def _service_row(service: ReportedService, now: float) -> list[str]:
         str(state.restarts),
         cells.duration(now - state.started_at) if state.started_at else "-",
         _short_image(service.image),
+        cells.joined(service.machines, _MACHINES_MAX) if service.machines else "-",
     ]
 
 
@@ -101,6 +112,7 @@ def _volume_row(volume: ReportedVolume, usage: ClaimUsage) -> list[str]:
         "-" if percent is None else size_text(usage.available_bytes),
         "-" if percent is None else f"{percent}% of {limit}",
         ", ".join(volume.services) or "<none>",
+        volume.machine or ("<replicated>" if volume.is_replicated else "-"),
     ]
 
 
@@ -118,6 +130,7 @@ def _notes(
         workload = f"{service.workload_kind.lower()}/{service.workload_name}"
         yield f"{service.name}: {service.status.problem}"
         yield f"  More: holdfast why {workload} {application.namespace_flags}"
+    yield from filter(None, (losses.kept_together(each, application.flags) for each in services))
     for usage in (each for each in usages if each.unknown):
         yield f"The usage of {usage.claim} is unknown: {usage.unknown}"
 
@@ -158,10 +171,12 @@ def _to_json(
                 "image": each.image,
                 "schedule": each.schedule or None,
                 "problem": each.status.problem or None,
+                "machines": [*each.machines],
             }
             for each in services
         ],
         "volumes": [*map(_volume_json, report.volumes, usages)],
+        "machines": [machines.to_json(each, time.time()) for each in report.machines],
     }
 
 
@@ -178,4 +193,6 @@ def _volume_json(volume: ReportedVolume, usage: ClaimUsage) -> dict[str, object]
         "percentFull": percent,
         "sharesDisk": usage.shares_disk if is_known else None,
         "unknown": usage.unknown or None,
+        "machine": volume.machine or None,
+        "replicated": volume.is_replicated,
     }
