@@ -20,9 +20,9 @@ import structlog
 from holdfast.api.client.backoff import JitteredBackoff
 from holdfast.api.local.dns_clients import DnsClients
 from holdfast.api.objects.address_holder import held_by
-from holdfast.api.objects.node_network import MEASUREMENT_SOCKET, EncryptionStage
+from holdfast.api.objects.node_network import BUSY_PORTS_MAX, MEASUREMENT_SOCKET, EncryptionStage
 from holdfast.api.tls.credentials import proxies_socket
-from holdfast.netproxy import conntrack, measurement, snapshot, sources
+from holdfast.netproxy import conntrack, measurement, port_sockets, snapshot, sources
 from holdfast.netproxy.cluster_state import ProxyState
 from holdfast.netproxy.config import NetproxyConfig, of_family
 from holdfast.netproxy.dependencies.device import CLIENT_IPV4, CLIENT_IPV6
@@ -107,6 +107,7 @@ class ProxyAgent:
         clients = DnsClients(config.directory)
         self._server = DnsServer(zone, self._upstream, self._policies.admit, clients)
         self._health = HealthCheckServer(config.families)
+        self._sockets = port_sockets.PortSockets()
         self._snapshot = config.snapshot
         self._saving = asyncio.Lock()
         self._saved_stage = EncryptionStage.OFF
@@ -180,6 +181,7 @@ class ProxyAgent:
                 if self._config.dns_address:
                     group.create_task(self._serve_dns())
         finally:
+            self._sockets.hold(frozenset())
             await self._health.serve([])
             await self._server.stop(DNS_GRACE_S)
             await self._upstream.close()
@@ -224,7 +226,7 @@ class ProxyAgent:
         started_at = -GAP_S
         self._changed.set()
         while True:
-            await wait_for_event(self._changed, self.state.hold_remaining_s(loop.time()))
+            await wait_for_event(self._changed, self._idle_s(loop.time()))
             await asyncio.sleep(max(0.0, started_at + GAP_S - loop.time()))
             self._changed.clear()
             started_at = loop.time()
@@ -245,6 +247,12 @@ class ProxyAgent:
             if self._config.dns_address:
                 await self._dns_tried.wait()
             self.ready.set()
+
+    def _idle_s(self, now: float) -> float | None:
+        """Return the time until a sync is due although nothing has changed, or None."""
+        retry_s = port_sockets.RETRY_S if self.state.busy_ports else None
+        times = self.state.hold_remaining_s(now), retry_s
+        return min((each for each in times if each is not None), default=None)
 
     async def _sync_and_restore(self) -> None:
         """Compare the suspected parts with what was last written, and sync."""
@@ -303,6 +311,7 @@ class ProxyAgent:
             self._policies.set_site(site_of(self._config, state.nodes, TUNNEL_PORT, peer_ranges))
             self._dead_networks = state.dead_networks
         state.expire_holds(asyncio.get_running_loop().time())
+        busy_changed = state.set_busy_ports(self._sockets.hold(state.machine_ports))
         services, drain_revision = state.unapplied(), self._informer.drain_revision
         slices_revision = self._informer.slices_revision
         changes = state.port_changes(services)
@@ -320,7 +329,7 @@ class ProxyAgent:
             await self._hold_addresses()
             self._report("health", await self._health.serve(state.checks))
         self._versions = versions
-        if await self._read_outgoing_addresses() or nodes_changed:
+        if await self._read_outgoing_addresses() or nodes_changed or busy_changed:
             self._publish()
 
     async def _read_outgoing_addresses(self) -> bool:
@@ -410,6 +419,7 @@ class ProxyAgent:
             pool_problem=self._pool_problem,
             failed=self._prober.failures(),
             probe_obstacle=self._prober.obstacle,
+            busy_ports=tuple(map(str, sorted(self.state.busy_ports)[:BUSY_PORTS_MAX])),
             other_addresses=sources.other_addresses(
                 self.state.node(self._config.name), self._outgoing, self._config.ranges
             ),

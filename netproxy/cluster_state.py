@@ -22,6 +22,7 @@ from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.objects import (
     connection_holds,
     load_balancer_pool,
+    machine_ports,
     network_access,
     stable_addresses,
     topology,
@@ -30,6 +31,7 @@ from holdfast.api.objects import (
 from holdfast.api.objects.address_holder import holder_rank
 from holdfast.api.objects.network_probes import NetworkProbeKind
 from holdfast.api.objects.node_network import report_of
+from holdfast.api.objects.port_grants import HostPortKey
 from holdfast.netproxy.dns.zone import DnsZone
 from holdfast.netproxy.extensions import PeerSource, proxy_hooks
 from holdfast.netproxy.filters import PortChanges
@@ -122,6 +124,9 @@ class ProxyState:
         self._pooled: dict[Key, tuple[str, frozenset[str]]] = {}
         self._checks: dict[Key, HealthCheckPort] = {}
         self._holds = HoldTimers()
+        # The ports of this host that each Service is allowed, and those that a program has.
+        self._machine_ports: dict[Key, frozenset[HostPortKey]] = {}
+        self.busy_ports: frozenset[HostPortKey] = frozenset()
 
     def put(self, resource: str, message: Any) -> bool:
         """Add or update an object, and return whether a sync is needed."""
@@ -191,6 +196,18 @@ class ProxyState:
     def hold_remaining_s(self, now: float) -> float | None:
         """Return the time until a sync must end a hold, or None if there is none."""
         return self._holds.remaining_s(now)
+
+    @property
+    def machine_ports(self) -> frozenset[HostPortKey]:
+        """The ports of this host that Services are allowed to have."""
+        return frozenset(chain.from_iterable(self._machine_ports.values()))
+
+    def set_busy_ports(self, busy: frozenset[HostPortKey]) -> bool:
+        """Leave some of `machine_ports` to other programs, and return whether that is a change."""
+        changed, self.busy_ports = busy ^ self.busy_ports, busy
+        for key in [key for key, ports in self._machine_ports.items() if ports & changed]:
+            self._refresh(key)
+        return bool(changed)
 
     def unapplied(self) -> ServicePorts:
         """Return the Services whose ports changed since they were passed to `mark_applied`."""
@@ -345,12 +362,21 @@ class ProxyState:
         service = _parse(SERVICES, self._objects[SERVICES].get(key))
         slices = [_parse(ENDPOINT_SLICES, data) for data in self._slices.get(key, {}).values()]
         version, before = self.zone.version, self._derived(key)
-        for part in (self._ports, self._pooled, self._checks):
+        had = self._machine_ports.get(key)
+        for part in (self._ports, self._pooled, self._checks, self._machine_ports):
             part.pop(key, None)
+        if allowed := machine_ports.allowed(service).get(self._node) if service else None:
+            self._machine_ports[key] = allowed
         is_held = self._holds.observe(key, connection_holds.since_ms(slices))
         if service and (
             ports := ports_of(
-                service, slices, self._node, self._topology_zone, self._families, is_held=is_held
+                service,
+                slices,
+                self._node,
+                self._topology_zone,
+                self._families,
+                is_held=is_held,
+                opened=(allowed or frozenset()) - self.busy_ports,
             )
         ):
             # Keep an equal value, which the packet filter holds too, instead of a second copy.
@@ -366,7 +392,9 @@ class ProxyState:
         after = self._derived(key)
         self.load_balancers_version += after[1:] != before[1:]
         self.sources_version += key == _API_SERVICE and after != before
-        return after != before or self.zone.version != version
+        return (
+            after != before or self.zone.version != version or had != self._machine_ports.get(key)
+        )
 
     def _derived(self, key: Key) -> tuple[object, ...]:
         """Return a Service's ports, followed by its load balancer state."""

@@ -22,9 +22,16 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import backend_weights, connection_holds, stable_addresses, topology
+from holdfast.api.objects import (
+    backend_weights,
+    connection_holds,
+    machine_ports,
+    stable_addresses,
+    topology,
+)
 from holdfast.api.objects.external_ips import is_externally_accessible
 from holdfast.api.objects.network_access import has_private_node_ports
+from holdfast.api.objects.port_grants import HostPortKey
 from holdfast.api.objects.service_proxy import HEADLESS_LABEL, PROXY_NAME_LABEL
 from holdfast.system.network import ip_families
 from holdfast.system.network.ip_families import parse_address
@@ -106,7 +113,7 @@ class ServicePort:
     """The cluster IP or the stable address."""
     port: int
     node_port: int = 0
-    """The NodePort, or 0 if there is none."""
+    """The NodePort, or the port itself where `machine_ports` opens it, or else 0."""
     targets: tuple[ServiceEndpoint, ...] = ()
     """The endpoints that this host uses, sorted and unique. Without any, connections are rejected.
 
@@ -252,6 +259,7 @@ def ports_of(
     families: Collection[str] = IPV4_ONLY,
     *,
     is_held: bool = False,
+    opened: Collection[HostPortKey] = (),
 ) -> tuple[ServicePort, ...]:
     """Return the ports that this host forwards for a Service, for each of its IP `families`.
 
@@ -259,7 +267,7 @@ def ports_of(
     node's zone, or "". A host that is not a node uses all endpoints, whatever the traffic policies
     are. ExternalName Services have no ports, nor do those without an allocated address and those
     that are labelled for another proxy. `is_held` says that the slices have the mark of a hold
-    whose time is not up.
+    whose time is not up. `opened` are the ports of this host that the Service has.
     """
     spec = service.spec
     if spec.type == "ExternalName" or PROXY_NAME_LABEL in service.metadata.labels:
@@ -273,7 +281,9 @@ def ports_of(
         )
     all_slices = _proxied(slices)
     return tuple(
-        _service_port(service, cluster_ip, port, all_slices, node, zone, is_held=is_held)
+        _machine_port(service, cluster_ip, port, all_slices, node, is_held=is_held)
+        if HostPortKey(port.protocol or "TCP", port.port) in opened
+        else _service_port(service, cluster_ip, port, all_slices, node, zone, is_held=is_held)
         for family in families
         for cluster_ip in _addresses(spec.clusterIPs or [spec.clusterIP], family)
         for port in spec.ports
@@ -295,29 +305,9 @@ def _all_ports(
     *,
     is_held: bool,
 ) -> ServicePort:
-    """Return the port that stands for a stable address.
-
-    As with a cluster IP, connections go to ready endpoints, or else to terminating ones that still
-    serve. With publishNotReadyAddresses, the other endpoints get them if there are none of those.
-    """
+    """Return the port that stands for a stable address."""
     family = ip_families.family_of(address)
-    serving: dict[ServiceEndpoint, discovery.Endpoint] = {}
-    terminating: set[ServiceEndpoint] = set()
-    unready: set[ServiceEndpoint] = set()
-    for endpoint in endpoints:
-        if not (endpoint.addresses and (text := unicast_address(endpoint.addresses[0], family))):
-            continue
-        target, conditions = ServiceEndpoint(text, 0), endpoint.conditions
-        # publishNotReadyAddresses makes `ready` true for every pod, but leaves `serving` alone.
-        is_serving = conditions.serving or not conditions.HasField("serving")
-        if conditions.terminating:
-            if is_serving:
-                terminating.add(target)
-        elif ready(endpoint, service):
-            if is_serving:
-                serving[target] = endpoint
-            else:
-                unready.add(target)
+    serving, terminating, unready = _by_state(service, ((each, 0) for each in endpoints), family)
     preferred = _preferred(serving, node, zone)
     return ServicePort(
         _port_name(service, ""),
@@ -328,6 +318,71 @@ def _all_ports(
         terminating=tuple(sorted(terminating)),
         distant=tuple(sorted(serving.keys() - preferred)),
         hold=_hold(service, has_ready=bool(serving), is_held=is_held),
+    )
+
+
+def _by_state(
+    service: core.Service, endpoints: Iterable[tuple[discovery.Endpoint, int]], family: str
+) -> tuple[_Endpoints, _Endpoints, _Endpoints]:
+    """Group endpoints, each with its port, in the order in which they get new connections.
+
+    As with a cluster IP, those go to ready endpoints, or else to terminating ones that still
+    serve. With publishNotReadyAddresses, the other endpoints get them if there are none of those.
+    """
+    serving, terminating, unready = (dict[ServiceEndpoint, discovery.Endpoint]() for _ in range(3))
+    for endpoint, number in endpoints:
+        if not (endpoint.addresses and (text := unicast_address(endpoint.addresses[0], family))):
+            continue
+        target, conditions = ServiceEndpoint(text, number), endpoint.conditions
+        # publishNotReadyAddresses makes `ready` true for every pod, but leaves `serving` alone.
+        is_serving = conditions.serving or not conditions.HasField("serving")
+        if conditions.terminating:
+            if is_serving:
+                terminating[target] = endpoint
+        elif ready(endpoint, service):
+            (serving if is_serving else unready)[target] = endpoint
+    return serving, terminating, unready
+
+
+def _machine_port(
+    service: core.Service,
+    cluster_ip: str,
+    port: core.ServicePort,
+    slices: list[discovery.EndpointSlice],
+    node: str,
+    *,
+    is_held: bool,
+) -> ServicePort:
+    """Return a port that is also open on this host's addresses, like a node port.
+
+    Only a connection that stays on the host keeps its client's address. All do if each endpoint is
+    on one of the port's lasting machines, because then none needs another machine's clients.
+    """
+    protocol = _PROTOCOLS[port.protocol]
+    numbered = (
+        (endpoint, number)
+        for item in slices
+        for number in _port_numbers(item, port)
+        for endpoint in item.endpoints
+    )
+    serving, terminating, unready = _by_state(service, numbered, ip_families.family_of(cluster_ip))
+    hold = ConnectionHold.OFF
+    if protocol is PortProtocol.TCP:
+        hold = _hold(service, has_ready=bool(serving), is_held=is_held)
+    usable = {} if hold is ConnectionHold.HOLDING else serving or terminating or unready
+    machines = {node, *machine_ports.lasting_nodes(service)}
+    stays = all(endpoint.nodeName in machines for endpoint in usable.values())
+    return ServicePort(
+        _port_name(service, port.name),
+        protocol,
+        cluster_ip,
+        port.port,
+        port.port,
+        targets=tuple(sorted(usable)),
+        local_targets=(_on_node(usable, node) or None) if stays else None,
+        terminating=tuple(sorted(terminating)) if protocol is PortProtocol.UDP else (),
+        affinity_s=_affinity_s(service.spec),
+        hold=hold,
     )
 
 

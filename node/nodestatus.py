@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import run_states
+from holdfast.api.objects import machine_ports, run_states
 from holdfast.api.objects.network_probes import PROXY_SILENT
 from holdfast.api.objects.node_network import DIVERGED, NETPROXY_DOWN
 from holdfast.api.objects.pods import volume_fills
@@ -23,6 +23,7 @@ FEATURES = (
     deleted.FEATURE,
     volume_fills.FEATURE,
     run_states.FEATURE,
+    machine_ports.FEATURE,
     "ExecOverrides",
     "RuntimeOptions",
 )

@@ -164,12 +164,13 @@ _POD_SUPPORT = FieldSupport(
 
 
 def _service_indexes() -> CacheIndexes:
-    from holdfast.api.objects import external_ips, host_ports
+    from holdfast.api.objects import external_ips, host_ports, machine_ports
 
     return CacheIndexes(
         multi={
             host_ports.INDEX: host_ports.index_values,
             external_ips.INDEX: external_ips.index_values,
+            machine_ports.INDEX: machine_ports.index_values,
         }
     )
 

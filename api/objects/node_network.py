@@ -44,6 +44,7 @@ ANNOTATIONS = (STAGE, KEY_ROTATION, NAT_ADDRESS, REPORT)
 REPORT_BYTES_MAX = 4096
 UNREACHABLE_MAX = 5
 OTHER_ADDRESSES_MAX = 16
+BUSY_PORTS_MAX = 32
 _KEY_BYTES = 32
 _PORT_MAX = 65535
 
@@ -108,6 +109,8 @@ class NetworkReport:
     """Why the node cannot probe itself."""
     other_addresses: tuple[str, ...] = ()
     """The addresses besides those of the Node from which it may connect to other nodes."""
+    busy_ports: tuple[str, ...] = ()
+    """The first few ports of `machine_ports` that a program of the machine has, as "53/udp"."""
 
     def encode(self) -> str:
         """Return the annotation's value, or "" if there is nothing to report."""
@@ -127,6 +130,7 @@ class NetworkReport:
             return cls()
         texts = {key: value for key, value in values.items() if _is_text(value)}
         generation, names = values.get("generation"), values.get("unreachable")
+        busy = values.get("busyPorts")
         return cls(
             EncryptionStage.parse(texts.get("stage", "")),
             generation if isinstance(generation, int) and 0 < generation < 1 << 31 else 0,
@@ -140,6 +144,7 @@ class NetworkReport:
             parse_failures(values.get("failed")),
             texts.get("probeObstacle", ""),
             _addresses(values.get("otherAddresses")),
+            tuple(filter(_is_text, busy[:BUSY_PORTS_MAX])) if isinstance(busy, list) else (),
         )
 
 
@@ -156,6 +161,7 @@ _FIELDS = {
     "failed": "failed",
     "probeObstacle": "probe_obstacle",
     "otherAddresses": "other_addresses",
+    "busyPorts": "busy_ports",
 }
 
 

@@ -9,20 +9,24 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.networking.v1 import networking_pb2 as networking
-from holdfast.api.objects import dns_service, network_policy, stable_addresses
+from holdfast.api.objects import dns_service, machine_ports, network_policy, stable_addresses
 from holdfast.applications.compiler.context import Compilation, PodDraft, selecting
 from holdfast.applications.model import descriptions, names, published_ports
 from holdfast.applications.model.descriptions import hostname_field
 
 if TYPE_CHECKING:
-    from holdfast.api.applications.v1.applications_pb2 import ApplicationNetwork, ApplicationService
+    from holdfast.api.applications.v1.applications_pb2 import (
+        ApplicationNetwork,
+        ApplicationService,
+        ServicePort,
+    )
 
 _SERVICE_NAME = re.compile(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?")
 
@@ -86,26 +90,72 @@ def _add_names(pod: PodDraft) -> None:
 
 def _publish(pod: PodDraft) -> None:
     node_ports = {}
+    balanced: dict[str, list[ServicePort]] = {}
     for port in pod.service.ports:
         if pod.compilation.facts.is_confined and published_ports.is_forwardable(port):
             flags = f"-a {pod.compilation.spec.name} -n {pod.compilation.facts.namespace}"
             command = f"holdfast app forward {pod.name} {port.hostPort}:{port.port} {flags}"
             pod.warn("ports", f"{published_ports.text_of(port)} is reached with `{command}`")
+        elif port.hostPort and _is_balanced(pod, port):
+            balanced.setdefault(published_ports.class_of(port), []).append(port)
         elif port.hostPort:
-            pod.container.ports.add(
-                containerPort=port.port,
-                hostPort=port.hostPort,
-                hostIP=port.hostIP or None,
-                protocol=port.protocol,
-            )
-            pod.is_exclusive = pod.holds_host_port = True
+            _bind(pod, port)
         elif port.nodePort:
             name = f"{port.protocol.lower()}-{port.port}"
             node_ports[name] = core.ServicePort(name=name, port=port.port, protocol=port.protocol)
+    for balancer_class, ports in balanced.items():
+        _add_balancer(pod, balancer_class, ports)
     if node_ports:
         spec = core.ServiceSpec(type="NodePort", selector=pod.selector, ports=node_ports.values())
         name = names.object_name(pod.name, "published")
         pod.compilation.add(f"{pod.key}.ports", name, core.Service(spec=spec), pod.name)
+
+
+def _is_balanced(pod: PodDraft, port: ServicePort) -> bool:
+    """In `compose up` a port belongs to its container, and is free while that is stopped.
+
+    One that lacks its grant stays in the pod too, so that Pod Security refuses the release.
+    """
+    facts = pod.compilation.facts
+    if facts.is_confined and str(published_ports.key_of(port)) not in facts.granted_ports:
+        return False
+    is_deployed = facts.rolls_back and facts.has_machine_ports and not facts.is_portable
+    is_lasting = descriptions.is_lasting(pod.service)
+    return is_deployed and is_lasting and not published_ports.reason_to_bind(pod.service, port)
+
+
+def _bind(pod: PodDraft, port: ServicePort) -> None:
+    pod.container.ports.add(
+        containerPort=port.port,
+        hostPort=port.hostPort,
+        hostIP=port.hostIP or None,
+        protocol=port.protocol,
+    )
+    pod.is_exclusive = pod.holds_host_port = True
+    reason = published_ports.reason_to_bind(pod.service, port)
+    because = reason and f", because {reason}"
+    if descriptions.replicas_of(pod.service) > 1:
+        pod.warn("ports", f"each replica needs its own node for port {port.hostPort}{because}")
+    elif reason and port.mode == published_ports.PortMode.INGRESS:
+        pod.warn("ports", f"port {port.hostPort} is open only on its pod's node{because}")
+
+
+def _add_balancer(pod: PodDraft, balancer_class: str, ports: Sequence[ServicePort]) -> None:
+    spec = core.ServiceSpec(
+        type="LoadBalancer",
+        loadBalancerClass=balancer_class,
+        allocateLoadBalancerNodePorts=False,
+        ipFamilyPolicy="PreferDualStack",
+        publishNotReadyAddresses=True,  # As in Docker, an unhealthy container still has its port.
+        selector=pod.selector,
+    )
+    for port in ports:
+        name = f"{port.protocol.lower()}-{port.hostPort}"
+        target = spec.ports.add(name=name, port=port.hostPort, protocol=port.protocol).targetPort
+        target.type, target.intVal = 0, port.port
+    suffix = "host-ports" if balancer_class == machine_ports.ONE_MACHINE else "ingress-ports"
+    name = names.object_name(pod.name, suffix)
+    pod.compilation.add(f"{pod.key}.ports", name, core.Service(spec=spec), pod.name)
 
 
 def _public_ports(service: ApplicationService) -> list[networking.NetworkPolicyPort]:

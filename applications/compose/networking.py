@@ -12,10 +12,13 @@ from holdfast.api.objects.pods.spec import HOSTNAME_BYTES_MAX
 from holdfast.api.values.names import ip, search_domain, subdomain
 from holdfast.applications.compose import extension, short_forms
 from holdfast.applications.compose.reading import ProjectReading, ServiceReading, Tree
+from holdfast.applications.compose.schema import StatedMode
 from holdfast.applications.model.http_ports import parse_port, usual_port
+from holdfast.applications.model.published_ports import PortMode
 from holdfast.system.network.ip_families import ALL_ADDRESSES
 
 _HOST_GATEWAY = "host-gateway"
+_MODES = {mode.lower(): mode for mode in PortMode}
 _PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
 """A DNS server at such an address is named for what only it knows, or for what it filters."""
 
@@ -135,10 +138,10 @@ def _publish(service: ServiceReading, ports: Iterable[Tree]) -> None:
             used.add(entry.hostPort)
             if host_ip:
                 entry.hostIP = host_ip
+            elif mode := _mode_of(service, port):
+                entry.mode = mode
             if not entry.hostPort:
                 service.refuse("ports", f"the host port {choices[0]} is published twice")
-            if replicas > 1:
-                service.warn("ports", f"each replica needs its own node for port {choices[0]}")
         elif host_ip not in ("", "::"):
             reason = f"{entry.port} would not be published; give {host_ip} one fixed host port"
             service.refuse("ports", reason)
@@ -147,6 +150,15 @@ def _publish(service: ServiceReading, ports: Iterable[Tree]) -> None:
             if choices[0]:
                 reason = f"the replicas share a node port instead of {port['published']}"
                 service.warn("ports", reason)
+
+
+def _mode_of(service: ServiceReading, port: Tree) -> PortMode | None:
+    """Only a file that itself says "ingress" asks for every machine."""
+    if not isinstance(mode := port.get("mode"), StatedMode):
+        return None
+    if (known := _MODES.get(mode)) is None:
+        service.warn("ports", f'the mode "{mode}" is ignored: only host and ingress work')
+    return known
 
 
 def _host_names(service: ServiceReading) -> set[str]:

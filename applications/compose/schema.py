@@ -268,9 +268,18 @@ _PORT = _struct(
 )
 
 
+class StatedMode(str):
+    """A port's mode that the file has written. Compose's model gives all others "ingress" too."""
+
+    __slots__ = ()
+
+
 def _port(value: Any, path: str) -> list[dict[str, Any]]:
     entries = [value] if isinstance(value, dict) else _scalar(short_forms.ports)(value, path)
-    return [{"mode": "ingress", "protocol": "tcp"} | _PORT(entry, path) for entry in entries]
+    ports = [_PORT(entry, path) for entry in entries]
+    for port in (each for each in ports if each.get("mode")):
+        port["mode"] = StatedMode(port["mode"])
+    return [{"mode": "ingress", "protocol": "tcp"} | port for port in ports]
 
 
 def _ports(value: Any, path: str) -> list[dict[str, Any]]:

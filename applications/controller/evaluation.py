@@ -26,7 +26,7 @@ from holdfast.api.objects import (
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.release_marks import RELEASE, is_being_released
 from holdfast.api.objects.rollouts import ReleaseReason
-from holdfast.applications.controller import answers, examinations, site_watch
+from holdfast.applications.controller import answers, examinations, port_watch, site_watch
 from holdfast.applications.controller.answers import AnswerHistory
 from holdfast.applications.controller.crashes import CrashWatch
 from holdfast.applications.controller.examinations import WorkloadExamination
@@ -207,7 +207,7 @@ class _Evaluation:
         now: float,
     ) -> None:
         self._view, self._memory, self._earlier = view, memory, earlier
-        self._since, self._now = since, now
+        self._release, self._since, self._now = release, since, now
         self._name, self._namespace = release.metadata.name, release.metadata.namespace
         self._status, self._spec = release.status, release.status.spec
         self._context = examinations.context_of(view, since, now)
@@ -250,7 +250,7 @@ class _Evaluation:
         if failed_step := self._check_pending(result, pending, examined):
             return failed_step
         if self._status.phase == ReleasePhase.WATCHING and not result.is_promoted:
-            result = self._check_site(result, released)
+            result = self._check_ports(self._check_site(result, released), released)
             if ReleaseReason.ANALYZING in reasons:
                 result = result._replace(must_wait=True)
         if crashes.unproven is not None and not self._memory.is_rollback:
@@ -368,6 +368,16 @@ class _Evaluation:
         turns = sorted(due, key=lambda key: last.get(key, 0))[:left]
         last.update(dict.fromkeys(turns, second))
         return turns
+
+    def _check_ports(self, result: StepResult, released: Iterable[ObjectName]) -> StepResult:
+        started = {each.name for key in released for each in self._services.get(key, ())}
+        closed = port_watch.find(self._view, self._release, started, self._since, self._now)
+        if closed is None or result.failure:
+            return result
+        if not closed.is_final:
+            text = f"waiting for the ports of {closed.service}"
+            return result._replace(must_wait=True, waiting=result.waiting or text)
+        return result._replace(failure=f"{closed.service} failed: {closed.cause}")
 
     def _check_site(
         self, result: StepResult, released: dict[ObjectName, ReleasedWorkload]

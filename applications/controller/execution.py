@@ -304,6 +304,7 @@ class Execution:
     def _await_step(self, step: PlannedStep) -> Decision:
         # `compose up` awaits nothing, so no crash may fail it, however soon that comes.
         awaits = any(s.awaited for s in self._record.steps if s.purpose is not StepPurpose.STOP)
+        awaits |= self._record.is_watched
         result = self._evaluate(step.awaited) if awaits else StepResult(self._has_begun(step))
         status = copy_of(self._status)
         self._note_ready(status, result)

@@ -12,14 +12,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import conditions
+from holdfast.api.objects import conditions, machine_ports
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.release_marks import RELEASE
 from holdfast.applications.controller import application_status
 from holdfast.applications.controller.authorship import GENERATION
 from holdfast.applications.controller.migration import leftovers
-from holdfast.applications.model import kinds, names, ownership, records
+from holdfast.applications.model import kinds, names, ownership, port_addresses, records
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
+from holdfast.control.controllers import port_homes
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.planning.diagnosis.rules import HealthRules
@@ -53,6 +54,12 @@ def _diagnose_application(
             for kind in (*names.WORKLOADS, "Ingress")
             for each in context.list(records.resource_of(kind), entry.key.namespace)
             if ownership.is_own(application.spec, (kind, each.key.name), each.message)
+        )
+        diagnosis.related += (
+            each
+            for each in context.list("services", entry.key.namespace)
+            if machine_ports.is_published(each.message)
+            if ownership.is_own(application.spec, ("Service", each.key.name), each.message)
         )
     failed = application_status.failed_release(releases)
     if application.status.observedGeneration < application.metadata.generation:
@@ -125,6 +132,15 @@ def _note_failure(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagn
     release = _newest_release(context, entry)
     if release and records.was_rolled_back(release) and _has_failed_lately(release, context.now):
         diagnosis.note("ReleaseFailed", records.describe_failure(release), _advice(release))
+
+
+def _add_closed_ports(context: DiagnosisContext, entry: CacheEntry, diagnosis: Diagnosis) -> None:
+    """Have a Deployment's published ports examined with it, if something is wrong with them."""
+    if context.is_brief or not context.may("list", "services", entry.key.namespace):
+        return
+    for service in port_homes.services_before(context.cluster, entry.message):
+        if any(port.problem for port in port_addresses.ports_of(service.message)):
+            diagnosis.related.append(service)
 
 
 def _awaited_release(
@@ -203,6 +219,7 @@ def register(rules: HealthRules) -> None:
     rules.add(kinds.RELEASES, _diagnose_release, rank=None, condition=None)
     rules.cluster_rules.append(leftovers.diagnose)
     rules.extend(("deployments.apps",), _note_failure)
+    rules.extend(("deployments.apps",), _add_closed_ports)
     rules.override(
         ("services",),
         lambda context, entry: _stopping_release(context, entry) is not None,

@@ -12,9 +12,13 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import classes
+from holdfast.api.objects import machine_ports, port_grants
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.applications.model import kinds, layouts, names, observation, records
+from holdfast.applications.model.port_addresses import PortAddress
+from holdfast.control.controllers import port_homes
+from holdfast.control.controllers.machine_ports import address_of
 from holdfast.control.store import formats
 
 if TYPE_CHECKING:
@@ -24,6 +28,7 @@ if TYPE_CHECKING:
         ApplicationReleaseSpec,
         ApplicationSpec,
     )
+    from holdfast.api.apps.v1.apps_pb2 import Deployment
     from holdfast.applications.model.observation import ObservedApplication
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
@@ -52,6 +57,10 @@ def observer(
     application = view.get(kinds.APPLICATIONS, namespace, release.spec.application)
     original = application.message.status.copiedFrom if application else ""
     policy, storage_format = policy_of(view, namespace), formats.in_view(view)
+    features = (entry.message.status.declaredFeatures for entry in view.list("nodes"))
+    has_machine_ports = all(machine_ports.FEATURE in each for each in features)
+    deployments = (entry for (kind, _), entry in entries.items() if kind == "Deployment")
+    addresses = {each.key.name: _port_addresses(view, each.message) for each in deployments}
 
     def observe(spec: ApplicationSpec) -> ObservedApplication:
         found = {key: entry.message for key, entry in entries.items()}
@@ -61,10 +70,21 @@ def observer(
             ingress_class=gateway.CLASS_NAME if needs_class else "",
             original=original,
             policy=policy,
+            has_machine_ports=has_machine_ports,
+            port_addresses=addresses,
             storage_format=storage_format,
         )
 
     return observe
+
+
+def _port_addresses(view: ClusterView, deployment: Deployment) -> list[PortAddress]:
+    if names.PORTS_ANNOTATION not in deployment.metadata.annotations and not port_grants.used_by(
+        deployment.spec.template.spec
+    ):
+        return []
+    nodes = (view.get("nodes", "", name) for name in port_homes.recorded(view, deployment))
+    return [PortAddress(each.key.name, address_of(each.message)) for each in filter(None, nodes)]
 
 
 def known_identity(

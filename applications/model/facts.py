@@ -49,6 +49,10 @@ class CompileFacts(NamedTuple):
     """Whether the namespace enforces a Pod Security level, which keeps pods from their nodes."""
     rolls_back: bool = False
     """Whether every Deployment gets automatic rollbacks, as in `deploy`."""
+    has_machine_ports: bool = True
+    """Whether a Service may take the place of a host port: all nodes know how to forward it."""
+    granted_ports: Container[str] = ()
+    """The ports of the nodes that a confined namespace may have, such as "53/udp"."""
     selected: Container[str] = ()
     """The services of a partial release. Their files win in a Secret that others mount too."""
     is_portable: bool = False

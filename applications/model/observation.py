@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from holdfast.api.messages import ApiObject
     from holdfast.applications.model.changes import LiveTrees
     from holdfast.applications.model.names import ObjectName
+    from holdfast.applications.model.port_addresses import PortAddress
 
 
 @dataclass(frozen=True)
@@ -39,6 +40,10 @@ class ObservedApplication:
     """The namespace from which the Application says that it was copied."""
     policy: NamespacePolicy = field(default_factory=NamespacePolicy)
     """What the namespace allows. A client that may not read it assumes everything."""
+    has_machine_ports: bool = True
+    """Whether every node declares `machine_ports.FEATURE`. A client assumes that."""
+    port_addresses: Mapping[str, Sequence[PortAddress]] = field(default_factory=dict)
+    """By Deployment, the machines that have last had its ports. A client does not look."""
     storage_format: int = release.KNOWN
     """The data format that the cluster writes. A client does not ask, because it writes no plan."""
 

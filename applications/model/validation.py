@@ -23,7 +23,7 @@ from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
 from holdfast.api.objects.pods import defaults, runtime_options, sysctls, volume_options, volumes
 from holdfast.api.values import names as name_rules
 from holdfast.api.values import quantity
-from holdfast.applications.model import descriptions, layouts, templates
+from holdfast.applications.model import descriptions, layouts, published_ports, templates
 from holdfast.applications.model.descriptions import DependencyCondition, ServiceMode, VolumeOrigin
 from holdfast.applications.model.layouts import PROJECT, SITE
 from holdfast.applications.model.roles import ServiceRole, VolumeUse
@@ -534,6 +534,10 @@ def _networks(
         errors.name(item_path, alias, "")
     if given := service.containerName:
         errors.name(f"{path}.containerName", given, _compose_name(given))
+    _ports(service, path, errors)
+
+
+def _ports(service: api.ApplicationService, path: str, errors: FieldErrors) -> None:
     published: set[str] = set()
     for item_path, port in _items(f"{path}.ports", service.ports, errors):
         errors.rule(f"{item_path}.port", port.port, name_rules.port(port.port))
@@ -545,9 +549,13 @@ def _networks(
         if port.hostIP:
             broken = name_rules.ip(port.hostIP) if port.hostPort else "it needs a hostPort"
             errors.rule(f"{item_path}.hostIP", port.hostIP, broken)
+        if port.mode:
+            errors.one_of(f"{item_path}.mode", port.mode, tuple(published_ports.PortMode))
+            if port.hostIP or not port.hostPort:
+                errors.forbidden(f"{item_path}.mode", "it needs a hostPort without a hostIP")
         if port.hostPort and port.nodePort:
             errors.forbidden(item_path, "may have only one of hostPort and nodePort")
-        if (port.hostPort or port.nodePort) and mode not in ("", "bridge", "none"):
+        if (port.hostPort or port.nodePort) and service.networkMode not in ("", "bridge", "none"):
             errors.forbidden(item_path, "only a service with its own network can publish ports")
 
 

@@ -18,7 +18,7 @@ from holdfast.api.rpc.v1.applications_pb2 import (
     ReportedPort,
     ReportedService,
 )
-from holdfast.applications.model import names
+from holdfast.applications.model import names, port_addresses
 from holdfast.applications.model.kinds import RELEASE_KIND
 from holdfast.applications.model.reports import DockerState, PodPurpose
 from holdfast.applications.operations import containers, pod_states
@@ -27,12 +27,13 @@ from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
     from holdfast.api.batch.v1.batch_pb2 import Job
-    from holdfast.api.core.v1.core_pb2 import Pod, Service, ServicePort
+    from holdfast.api.core.v1.core_pb2 import Pod, Service
+    from holdfast.applications.model.port_addresses import PublishedPort
     from holdfast.applications.operations.containers import ProjectContainer
     from holdfast.applications.operations.services import DeployedService
 
-    NodePorts = Mapping[str, Sequence[ServicePort]]
-    """The ports that have a node port, by the label value of their Compose service."""
+    NodePorts = Mapping[str, Sequence[PublishedPort]]
+    """The ports that Services publish, by the label value of their Compose service."""
 
 
 def service_row(service: DeployedService, *, is_chosen: bool = True) -> ReportedService:
@@ -93,11 +94,14 @@ def purpose_of(job: Job) -> PodPurpose:
 
 
 def node_ports(objects: Iterable[Service]) -> NodePorts:
-    """Return the ports with a node port among a project's Services."""
-    return {
-        label: [port for each in own for port in each.spec.ports if port.nodePort]
-        for label, own in multimaps.grouped(objects, pod_states.service_of).items()
-    }
+    """Return the ports of the nodes that a project's Services have."""
+    return multimaps.grouped(port_addresses.published(objects, ()), lambda port: port.service)
+
+
+def _addresses_of(port: PublishedPort) -> list[str]:
+    if port.reach is port_addresses.PortReach.EVERYWHERE:
+        return [ALL_ADDRESSES]
+    return [each.ip or ALL_ADDRESSES for each in port.addresses]
 
 
 def ports_of(
@@ -113,8 +117,9 @@ def ports_of(
     ]
     if service is not None and container.number:
         ports += [
-            (port.port, port.protocol, ALL_ADDRESSES, port.nodePort)
+            (port.target, port.protocol, address, port.number)
             for port in published.get(names.label_value(service.name), ())
+            for address in _addresses_of(port)
         ]
         exposed = service.workload.message.metadata.annotations.get(names.PORTS_ANNOTATION, "")
         numbers = {int(text) for text in exposed.split(",") if text.isdecimal() and len(text) <= 5}

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import rollouts, run_states
+from holdfast.api.objects import machine_ports, rollouts, run_states
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.pods import runtime_options, sysctls
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
@@ -56,6 +56,8 @@ def facts_of(observed: ObservedApplication, previous: ReleaseRecord | None) -> C
         ingress_class=classes[0] if classes else observed.ingress_class,
         copied_from=observed.copied_from,
         is_confined=observed.policy.is_confined,
+        has_machine_ports=observed.has_machine_ports,
+        granted_ports=frozenset(map(str, observed.policy.granted_ports)),
         rolls_back=any(
             rollouts.PROGRESS_DEADLINE in objects.annotations_of(tree) for tree in trees.values()
         ),
@@ -77,6 +79,7 @@ def describe_objects(
     for source in reversed(sources):
         comparable = _with_plain_words(source.description, description)
         comparable = _with_new_settings(comparable, description)
+        comparable = _with_port_modes(comparable, description, source.objects)
         comparable = descriptions.with_salt(comparable, description.values.salt)
         earlier = cache.compile(_with_resolutions(comparable, description), facts).objects
         unchanged = _unchanged_parts(earlier, compiled.objects, source.objects)
@@ -90,6 +93,7 @@ def describe_objects(
     # A claim never returns to an earlier size.
     claims = {key: each for key, each in compiled.objects.items() if key[0] == CLAIM}
     warnings = [*compiled.warnings, *_deferred_options(compiled.objects, result)]
+    warnings += _deferred_modes(compiled.objects, result)
     return compiled._replace(objects=result | claims, warnings=warnings)
 
 
@@ -164,6 +168,46 @@ def _with_new_settings(earlier: Description, description: Description) -> Descri
     return earlier._replace(spec=spec)
 
 
+def _with_port_modes(
+    earlier: Description, description: Description, recorded: RecordedObjects
+) -> Description:
+    """Return `earlier` with the modes that `description` has for the ports which its pods bind.
+
+    Release 0.5.0 ignored that key, so the file may well have had it all along.
+    """
+    modes = {
+        (service.name, port.hostPort, port.protocol): port.mode
+        for service in description.spec.services
+        for port in service.ports
+        if port.mode
+    }
+    if not modes:
+        return earlier
+    spec, balanced = copy_of(earlier.spec), {e.service for e in recorded.values() if _class_of(e)}
+    for service in (each for each in spec.services if each.name not in balanced):
+        for port in (each for each in service.ports if not (each.mode or each.hostIP)):
+            if mode := modes.get((service.name, port.hostPort, port.protocol)):
+                port.mode = mode
+    return earlier._replace(spec=spec)
+
+
+def _deferred_modes(compiled: RecordedObjects, result: RecordedObjects) -> Iterator[str]:
+    """Yield a warning for each service whose ports are not yet open on every machine."""
+    for key in sorted(compiled.keys() - result.keys()):
+        if _class_of(compiled[key]) == machine_ports.ALL_MACHINES:
+            yield (
+                f"services.{compiled[key].service}.ports: they stay on the machines of its pods,"
+                " which are not restarted for `mode: ingress`; any other change of the service,"
+                " such as a new label, opens them on every machine"
+            )
+
+
+def _class_of(described: RecordedObject) -> str:
+    """Return the load balancer class of a Service with published ports, or else ""."""
+    tree = described.tree
+    return str(tree["spec"].get("loadBalancerClass", "")) if tree["kind"] == "Service" else ""
+
+
 def _take_ignored_options(migrated: ApplicationService, new: ApplicationService) -> None:
     """Give a migrated service the runtime options that only its new description has.
 
@@ -197,7 +241,9 @@ def _deferred_options(compiled: RecordedObjects, result: RecordedObjects) -> Ite
 
 
 def _part_of(described: RecordedObject) -> _Part:
-    return described.service, described.tree["kind"] not in ("Service", "Ingress", "NetworkPolicy")
+    """Published ports go with the pods, which bind them unless they have such a Service."""
+    leads_to_pods = described.tree["kind"] in ("Service", "Ingress", "NetworkPolicy")
+    return described.service, bool(_class_of(described)) or not leads_to_pods
 
 
 def _unchanged_parts(

@@ -9,7 +9,14 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.objects import connection_holds
-from holdfast.applications.model import descriptions, handovers, layouts, objects, overlaps
+from holdfast.applications.model import (
+    descriptions,
+    handovers,
+    layouts,
+    objects,
+    overlaps,
+    published_ports,
+)
 from holdfast.applications.model.roles import ServiceRole
 
 if TYPE_CHECKING:
@@ -39,10 +46,10 @@ def _reason(
 ) -> str:
     ports = (port for each in objects.containers_of(workload) for port in each.get("ports", ()))
     if taken := min((port["hostPort"] for port in ports if port.get("hostPort")), default=0):
-        return (
-            f", because it has port {taken} of its machine, which is closed meanwhile. With hosts"
-            " instead, or without that port, it would not"
-        )
+        listed = (port for port in service.ports if port.hostPort == taken)
+        cause = next((published_ports.reason_to_bind(service, port) for port in listed), "")
+        text = f", because it has port {taken} of its machine, which is closed meanwhile"
+        return f"{text}. Two pods cannot share that port, as {cause}" if cause else text
     if service.networkMode == "host":
         return ", because it uses the network of its machine, where its ports are closed meanwhile"
     if service.update.order == descriptions.STOP_FIRST:

@@ -156,7 +156,7 @@ def plan(
         kept=described.kept,
         reused=described.reused,
         staged=described.staged,
-        services=service_changes.summarize(result, basis, release.spec.options),
+        services=service_changes.summarize(result, basis, release.spec.options, observed),
     )
 
 
@@ -176,6 +176,7 @@ def _compile_facts(inputs: PlanInputs) -> CompileFacts:
     policy, facts = inputs.policy, compilation.facts_of(inputs.observed, inputs.basis.previous)
     return facts._replace(
         rolls_back=facts.rolls_back if policy.auto_rollback is None else policy.auto_rollback,
+        has_machine_ports=facts.has_machine_ports and not policy.adopts_objects,
         selected=policy.restated,
         replicas={
             name: count

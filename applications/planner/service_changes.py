@@ -32,7 +32,7 @@ from holdfast.applications.model.records import (
     ServiceAction,
     StepPurpose,
 )
-from holdfast.applications.planner import gaps, object_changes
+from holdfast.applications.planner import addresses, gaps, object_changes
 from holdfast.applications.planner.inputs import running_spec
 from holdfast.system.text import phrases
 
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ReleaseOptions
     from holdfast.applications.model.merge import Tree
     from holdfast.applications.model.names import ObjectName
+    from holdfast.applications.model.observation import ObservedApplication
     from holdfast.applications.planner.planner import ReleasePlan
 
 NAMES_MAX = 100
@@ -74,7 +75,7 @@ _HTTP_SETTINGS = {
 
 
 def summarize(
-    plan: ReleasePlan, basis: ReleaseBasis, options: ReleaseOptions
+    plan: ReleasePlan, basis: ReleaseBasis, options: ReleaseOptions, observed: ObservedApplication
 ) -> list[ServiceChange]:
     """Return the change of each service, in order of name."""
     planned = _PlannedServices(plan, basis.previous)
@@ -91,6 +92,9 @@ def summarize(
         sentences = gaps.find(plan.record.description.spec, planned.restarted())
         for change in (each for each in found if each.name in sentences):
             change.gap = sentences[change.name]
+        ports = addresses.find(plan.record, observed)
+        for change in found:
+            change.ports.extend(ports.get(change.name, ()))
     return found
 
 

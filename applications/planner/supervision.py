@@ -50,7 +50,7 @@ def supervise(
     awaited = [change for change in completed if _is_awaited(change, inputs.release)]
     waits = _waits(inputs, wanted.replaced)
     starts_pods = any(_starts_pods(change, wanted.replaced) for change in awaited)
-    is_watched = waits and (starts_pods or is_unproven)
+    is_watched = waits and (starts_pods or is_unproven or any(map(_opens_ports, completed)))
     return SupervisedChanges(completed, [change.key for change in awaited], waits, is_watched)
 
 
@@ -143,6 +143,14 @@ def _waits(inputs: PlanInputs, replaced: Container[ObjectName]) -> bool:
         asking = (service for service in inputs.spec.services if service.update.rollback)
         return any(descriptions.workload_of(inputs.spec, service) in replaced for service in asking)
     return inputs.policy.watch is WatchPolicy.ALWAYS
+
+
+def _opens_ports(change: ObjectChange) -> bool:
+    """Return whether a change publishes ports, which may turn out to be in use."""
+    is_balancer = change.kind == "Service" and "loadBalancerClass" in (change.after or {}).get(
+        "spec", {}
+    )
+    return is_balancer and changes.is_material(change)
 
 
 def _starts_pods(change: ObjectChange, replaced: Container[ObjectName]) -> bool:

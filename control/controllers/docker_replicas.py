@@ -23,7 +23,7 @@ from holdfast.api.objects.replica_settings import RUN_ONCE, STABLE_HOSTNAMES
 from holdfast.api.objects.run_states import RunEvent
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.cache.indexes import OWNER
-from holdfast.control.controllers import file_handovers, port_waits, stop_orders
+from holdfast.control.controllers import file_handovers, port_homes, port_waits, stop_orders
 from holdfast.control.controllers.file_handovers import deployment_of
 from holdfast.control.controllers.pod_tally import ReplicaState
 from holdfast.control.controllers.reconcile import ClusterView, Decision, WriteAction
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.scale_down import Groups
 
-DEPLOYMENT_ANNOTATIONS = (run_states.MAX_RESTARTS, *run_states.WORKLOAD_KEYS)
+DEPLOYMENT_ANNOTATIONS = (run_states.MAX_RESTARTS, *run_states.WORKLOAD_KEYS, port_homes.RECORD)
 """The annotations that concern a Deployment itself, and none of its revisions."""
 _SYNC_WAIT_S = 0.1
 _SOURCE = events.EventSource("replicaset-controller")
@@ -124,12 +124,20 @@ def count_ended(
     return Decision(actions, requeue_at=now, atomic=True)
 
 
-def holds_new_pods(view: ClusterView, replica_set: ReplicaSet, groups: Groups) -> bool:
+def holds_new_pods(view: ClusterView, replica_set: ReplicaSet, groups: Groups, now: float) -> bool:
     """Return whether no pod may be created yet.
 
     A pod that has ended by itself is not replaced, even before it is counted, and further pods wait
-    until what runs only once has finished.
+    until what runs only once has finished. `stop_orders` says which deleted pods must be gone.
     """
+    stopping = [names for group, names in groups.items() if group.state is ReplicaState.TERMINATING]
+    entry = deployment_of(view, replica_set) if stopping else None
+    if entry is not None and may_change_order(entry.message):
+        namespace = replica_set.metadata.namespace
+        found = (view.get("pods", namespace, name) for names in stopping for name in names)
+        deleted = (each.message for each in filter(None, found))
+        if now < stop_orders.replacement_at(view, entry.message, replica_set, deleted):
+            return True
     return _uncounted(view, replica_set, groups) is not None or (
         RUN_ONCE in replica_set.spec.template.metadata.annotations
         and any(group.active for group in groups)
@@ -147,7 +155,8 @@ def pod_templates(
     """Return the templates of at most `count` new pods, or None if all get `template` as it is.
 
     Each gets what a template cannot have: a host name, a restart limit that can change, init
-    containers that run only once, the files of a kept pod, and the ports to wait for.
+    containers that run only once, the files of a kept pod, the ports to wait for, and the node of
+    its published ports.
     """
     entry = deployment_of(view, replica_set)
     settings = entry.message.metadata.annotations if entry else {}
@@ -158,7 +167,8 @@ def pod_templates(
     if entry and STABLE_HOSTNAMES in settings:
         kept = file_handovers.predecessors(view, entry.message, replica_set.spec.template)
         wait = port_waits.wait_for(view, entry.message, replica_set)
-    if not (once or limit or is_numbered or kept or wait):
+    homes = port_homes.preferences(view, entry.message, replica_set) if entry else []
+    if not (once or limit or is_numbered or kept or wait or homes):
         return None
     template = copy_of(template)
     if wait:
@@ -179,6 +189,8 @@ def pod_templates(
             taken.add(each.spec.hostname)
     for each, (pod, unchanged) in zip(templates, kept, strict=False):
         file_handovers.take_over(view, each, pod, unchanged)
+    for each, preference in zip(templates[len(kept) :], homes, strict=False):
+        port_homes.prefer(each, *preference)
     return templates
 
 

@@ -207,7 +207,7 @@ def _with_on_failure(
 def _next_creation_at(
     view: ClusterView, replica_set: apps.ReplicaSet, groups: scale_down.Groups, now: float
 ) -> float:
-    if docker_replicas.holds_new_pods(view, replica_set, groups):
+    if docker_replicas.holds_new_pods(view, replica_set, groups, now):
         return now + HOLD_S
     return retry_at(view, replica_set.metadata.namespace, groups)
 

@@ -10,12 +10,18 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import application_labels, intorstring, listening_ports, rollouts
+from holdfast.api.objects import (
+    application_labels,
+    intorstring,
+    listening_ports,
+    port_grants,
+    rollouts,
+)
 from holdfast.api.objects.application_labels import PROCESS_ANNOTATION
-from holdfast.api.objects.readiness import pod_finished
+from holdfast.api.objects.readiness import node_ready, pod_finished
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers import port_waits
@@ -66,6 +72,27 @@ def overlap_at(view: ClusterView, deployment: Deployment, leaving: LeavingPods) 
         stopping_since(pod) + HEAD_START_S if _has_long_grace(pod) else math.inf
         for _, pod in leaving
     )
+
+
+def replacement_at(
+    view: ClusterView, deployment: Deployment, replica_set: ReplicaSet, deleted: Iterable[Pod]
+) -> float:
+    """Return from when a ReplicaSet may replace pods that were deleted, as in a drain.
+
+    The order is that of a rollout. A pod also waits for its predecessor's host ports, because it
+    would otherwise open them on another node. A node that is not ready reports no pod's end.
+    """
+    leaving = []
+    for pod in (each for each in deleted if not pod_finished(each)):
+        node = view.get("nodes", "", pod.spec.nodeName)
+        if node is None or not node_ready(node.message):
+            continue
+        if port_grants.used_by(pod.spec):
+            return math.inf
+        leaving.append((replica_set, pod))
+    if leaving and deployment.spec.strategy.type == "Recreate" and deployment.spec.replicas == 1:
+        return math.inf
+    return overlap_at(view, deployment, leaving)
 
 
 def _listens_nowhere(view: ClusterView, deployment: Deployment, replica_set: ReplicaSet) -> bool:

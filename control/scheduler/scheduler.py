@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import events, owners, readiness
+from holdfast.api.objects import events, machine_ports, owners, readiness
 from holdfast.api.objects.quotas.names import QUOTAS
 from holdfast.api.objects.storage.claims import CLAIMS
 from holdfast.control.cache.indexes import NODE_AT
@@ -65,7 +65,7 @@ __all__ = [
 
 BATCH_MAX = 100
 """The most pods that are placed in one step (about 50 µs each) and bound in one commit."""
-RESOURCES = ("nodes", "pods", "namespaces", intents.GROUPS, *volumebinding.RESOURCES)
+RESOURCES = ("nodes", "pods", "namespaces", "services", intents.GROUPS, *volumebinding.RESOURCES)
 """The resources whose updates the scheduler must observe."""
 
 
@@ -165,6 +165,8 @@ class Scheduler:
             self._node_changed(update, now)
         elif resource == "namespaces":
             self._namespace_changed(update, now)
+        elif resource == "services":
+            self._service_changed(update, now)
         elif resource == intents.GROUPS:
             self._group_changed(update, now)
         else:
@@ -193,6 +195,14 @@ class Scheduler:
             return
         self.table.affinity_index.forget_namespaces()
         self._retrier.schedule_recheck(now)
+
+    def _service_changed(self, update: CacheUpdate, now: float) -> None:
+        """Keep pods with host ports from the machines on which a Service has those."""
+        old, new = (machine_ports.allowed(e.message) if e else {} for e in (update.old, update.new))
+        for node in old.keys() | new.keys():
+            if (ports := new.get(node, frozenset())) != old.get(node):
+                self.table.set_service_ports(update.entry.key[1:], node, ports)
+                self._retrier.schedule_recheck(now)
 
     def _group_changed(self, update: CacheUpdate, now: float) -> None:
         entry = update.entry

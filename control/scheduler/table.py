@@ -18,7 +18,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
@@ -29,7 +29,13 @@ from holdfast.control.scheduler.affinity_index import AffinityIndex, NamespaceLa
 from holdfast.control.scheduler.affinity_terms import NO_TRAITS, PodTraits
 from holdfast.control.scheduler.columns import NO_NODE, LabelColumns, NodeClasses
 from holdfast.control.scheduler.preemption.priorities import PriorityUsage
-from holdfast.control.scheduler.shapes import ClaimKey, PodShape, SchedulerHostPort, allocatable
+from holdfast.control.scheduler.shapes import (
+    EVERY_ADDRESS,
+    ClaimKey,
+    PodShape,
+    SchedulerHostPort,
+    allocatable,
+)
 from holdfast.system.structures import multimaps
 
 if TYPE_CHECKING:
@@ -89,6 +95,7 @@ class NodeTable:
         self._node_of: dict[PodKey, str] = {}
         self._pods_by_node: dict[str, dict[PodKey, PodShape]] = {}
         self._traits: dict[PodKey, PodTraits] = {}
+        self._service_ports: dict[str, dict[PodKey, tuple[SchedulerHostPort, ...]]] = {}
         self._log: list[NodeChange] = []
         self._log_start = 0
 
@@ -134,6 +141,8 @@ class NodeTable:
             slot = self._take_slot(name)
             for pod, shape in self._pods_by_node.get(name, {}).items():
                 self._count(slot, pod, shape, 1)
+            for holder, ports in self._service_ports.get(name, {}).items():
+                self.ports.setdefault(slot, {})[holder] = ports
         used = self.offered[:, slot] - self.free[:, slot]
         node_allocatable = allocatable(node)
         for resource in node_allocatable:
@@ -158,6 +167,21 @@ class NodeTable:
             self.has_session[slot] = is_open
             self._log_change(NodeChange(slot, node_changed=True))
 
+    def set_service_ports(
+        self, service: tuple[str, str], node: str, ports: Iterable[tuple[str, int]]
+    ) -> None:
+        """Record the protocols and numbers of the ports that a Service has on a node."""
+        holder = service[0], f"service/{service[1]}"  # No pod has such a name.
+        held = tuple(SchedulerHostPort(*port, EVERY_ADDRESS) for port in ports)
+        multimaps.discard(self._service_ports, node, holder)
+        if held:
+            self._service_ports.setdefault(node, {})[holder] = held
+        if (slot := self.slots.get(node)) is not None:
+            multimaps.discard(self.ports, slot, holder)
+            if held:
+                self.ports.setdefault(slot, {})[holder] = held
+            self._log_change(NodeChange(slot, node_changed=False))
+
     def drop_node(self, name: str) -> None:
         """Remove a node. Its pods stay assumed, in case it comes back."""
         slot = self.slots.pop(name, None)
@@ -165,6 +189,7 @@ class NodeTable:
             return
         for pod, shape in self._pods_by_node.get(name, {}).items():
             self._count(slot, pod, shape, -1)
+        self.ports.pop(slot, None)
         self._drop_images(slot)
         self.nodes[slot] = None
         self.node_labels[slot] = {}

@@ -52,8 +52,11 @@ def hosts(compiled):
     ],
 )
 def test_a_pod_template_is_that_of_version_0_4(project, service, digest):
-    """Any other template would replace users' pods in their first deploy after an upgrade."""
-    compiled = compiling.project(corpus.ROOT / project, rolls_back=True)
+    """Any other template would replace users' pods in their first deploy after an upgrade.
+
+    Pods keep their host ports until they change anyway, which test_published_ports.py shows.
+    """
+    compiled = compiling.project(corpus.ROOT / project, rolls_back=True, has_machine_ports=False)
     template = compiled.template(service)
     # test_upgraded_compiler.py shows that this one restarts no pod.
     template["metadata"].get("annotations", {}).pop("holdfast.dev/sysctls", None)

@@ -39,16 +39,18 @@ async def released_pod(shop):
 
 
 async def test_a_team_gets_its_granted_port_a_forwarded_one_and_the_time_zone():
-    pod, warnings = await released_pod(await confined("222"))
-    assert [port.hostPort for port in pod.spec.containers[0].ports] == [222]
+    pod, warnings = await released_pod(shop := await confined("222"))
+    assert not pod.spec.containers[0].ports
+    assert [port.port for port in shop.world.get("services", "db-host-ports").spec.ports] == [222]
     (volume,) = pod.spec.volumes
     assert node_files.wanted_in(pod, volume) == ["/etc/localtime"]
     assert "`holdfast app forward db 15432:5432 -a shop -n default`" in "".join(warnings)
 
 
 async def test_an_administrator_binds_on_the_node():
-    pod, warnings = await released_pod(await Shop.create())
-    assert [port.hostPort for port in pod.spec.containers[0].ports] == [15432, 222]
+    pod, warnings = await released_pod(shop := await Shop.create())
+    assert [port.hostPort for port in pod.spec.containers[0].ports] == [15432]
+    assert [port.port for port in shop.world.get("services", "db-host-ports").spec.ports] == [222]
     assert pod.spec.volumes[0].volumeSource.hostPath.path == "/etc/localtime"
     assert not warnings
 

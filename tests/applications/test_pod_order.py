@@ -54,7 +54,8 @@ async def test_a_plan_says_where_a_gap_remains():
         return {
             "web": site(f"app:{tag}", volumes=["files:/files"]),
             "db": service(f"db:{tag}", **DATA),
-            "mail": service(f"mail:{tag}", ports=["25:25"]),
+            "mail": service(f"mail:{tag}", ports=["127.0.0.1:25:25"]),
+            "imap": service(f"mail:{tag}", ports=["143:143"]),
             "api": service(f"app:{tag}"),
             "store": service("db:0", volumes=["store:/data"]),
         }
@@ -70,7 +71,7 @@ async def test_a_plan_says_where_a_gap_remains():
     assert gaps[1] == [
         "  Gap: db stops first, because it has data. New connections wait for up to 30 s.",
         "  Gap: mail stops first, because it has port 25 of its machine, which is closed"
-        " meanwhile. With hosts instead, or without that port, it would not.",
+        " meanwhile. Two pods cannot share that port, as it is only for 127.0.0.1.",
         "  Gap: web stops first, because it needs /files for itself. New connections wait for up"
         " to 30 s, and fail if the new code does not start. If two pods can share those files, give"
         " it `deploy: {update_config: {order: start-first}}`.",

@@ -21,7 +21,7 @@ from holdfast.api.apps.v1 import apps_pb2 as apps
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.identity import ADMINS, Identity
-from holdfast.api.objects import readiness, run_states
+from holdfast.api.objects import machine_ports, readiness, run_states
 from holdfast.api.objects.event_correlator import RecordedEvent
 from holdfast.api.objects.pods import volume_fills
 from holdfast.api.rpc.v1.gateways_pb2 import RoutingItem
@@ -375,7 +375,8 @@ class World:
     async def node(self, name: str = "n1", ready: str = "True") -> None:
         """Create a node with the given status in its Ready condition."""
         await self.create("nodes", {"metadata": {"name": name}})
-        await self.ready(name, ready, [volume_fills.FEATURE, run_states.FEATURE])
+        features = volume_fills.FEATURE, run_states.FEATURE, machine_ports.FEATURE
+        await self.ready(name, ready, features)
 
     async def ready(self, name: str, status: str, features: Sequence[str] = ()) -> None:
         """Set the status of the node's Ready condition, and declare further features."""

@@ -75,7 +75,7 @@ def plan_lines(release: ApplicationRelease, width: int | None = None) -> list[st
 
 
 def _decisions(changes: Sequence[ServiceChange]) -> Iterator[tuple[str, str]]:
-    """Yield the head and the text of the lines about roles, uses and gaps."""
+    """Yield the head and the text of the lines about roles, uses, ports and gaps."""
     roles = {each.name: each.role for each in changes if each.role}
     uses = {name: use for each in changes for name, use in each.volumeUses.items()}
     for head, decided in ("Roles", roles), ("Volumes", uses):
@@ -83,6 +83,9 @@ def _decisions(changes: Sequence[ServiceChange]) -> Iterator[tuple[str, str]]:
         named = (f"{', '.join(groups[value])} ({value.lower()})" for value in sorted(groups))
         if groups:
             yield f"  {head}: ", "; ".join(named)
+    yield from (
+        ("  Ports: ", f"{each.name} {'; '.join(each.ports)}") for each in changes if each.ports
+    )
     yield from (("  Gap: ", f"{each.name} {each.gap}.") for each in changes if each.gap)
 
 

@@ -89,6 +89,7 @@ class ReleasedObjects:
             self.namespace,
             ingress_class=next((t["spec"].get("ingressClassName", "") for t in ingresses), ""),
             copied_from=self.copied_from,
+            has_machine_ports=False,
             rolls_back=any(rollouts.PROGRESS_DEADLINE in each for each in annotations),
         ).with_live({key: objects.message_of(tree) for key, tree in self.live.items()})
         compiled = compile_application(description, facts)

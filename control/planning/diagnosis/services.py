@@ -13,15 +13,23 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api.advice.recovery_steps import RecoveryStep
-from holdfast.api.objects import dns_service, intorstring, load_balancer_pool, readiness
+from holdfast.api.objects import (
+    dns_service,
+    intorstring,
+    load_balancer_pool,
+    machine_ports,
+    readiness,
+)
+from holdfast.api.objects.application_labels import SERVICE_LABEL
 from holdfast.api.objects.labels import COMPOSE_PROJECT
+from holdfast.api.objects.machine_ports import PortReason
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
 from holdfast.api.objects.service_proxy import PROXY_NAME_LABEL
 from holdfast.control.cache.indexes import SERVICE
 from holdfast.control.planning import workloads
 from holdfast.control.planning.diagnosis import generic
 from holdfast.control.planning.diagnosis.context import DiagnosisContext, format_names
-from holdfast.control.planning.diagnosis.result import Diagnosis
+from holdfast.control.planning.diagnosis.result import Diagnosis, ProblemState
 from holdfast.control.registry.addresses.services import DNS_OWNER, SERVICE_IPS
 from holdfast.system.text.phrases import format_count
 
@@ -332,9 +340,40 @@ def _patch(entry: CacheEntry, spec: dict[str, Any]) -> str:
     return f"holdfast patch service/{entry.key.name} -n {entry.key.namespace} -p {text}"
 
 
+def _machine_ports(context: DiagnosisContext, service: core.Service, diagnosis: Diagnosis) -> None:
+    """Report why clients do not reach a Service's ports on its machines, or soon may not."""
+    state = machine_ports.state_of(service)
+    if state is None or state.reason in (PortReason.OPEN, PortReason.NO_PODS):
+        return
+    is_planned = state.reason != PortReason.UNAVAILABLE and any(
+        is_in_maintenance(context, node)
+        for node in machine_ports.lasting_nodes(service)
+        for is_in_maintenance in context.rules.maintenance
+    )
+    since = state.lastTransitionTime.seconds
+    diagnosis.report(
+        state.reason,
+        state.message,
+        state=ProblemState.IN_PROGRESS if is_planned else context.lasting_after(since),
+        since=since,
+        label="Unreachable" if state.status == "False" else "",
+        blocks=False,
+    )
+    if state.reason != PortReason.UNAVAILABLE:
+        meta, text = service.metadata, "give the ports another address, which their clients need"
+        command = f"holdfast annotate service/{meta.name} -n {meta.namespace} {machine_ports.MOVE}="
+        if (project := meta.labels.get(COMPOSE_PROJECT)) and SERVICE_LABEL in meta.labels:
+            flags = f"-a {project} -n {meta.namespace}"
+            command = f"holdfast app move-ports {meta.labels[SERVICE_LABEL]} {flags}"
+        diagnosis.propose(state.reason, RecoveryStep(text, (command,)))
+
+
 def _external_address(
     context: DiagnosisContext, service: core.Service, diagnosis: Diagnosis
 ) -> None:
+    if machine_ports.is_published(service):
+        _machine_ports(context, service, diagnosis)
+        return
     if service.spec.type != "LoadBalancer" or service.status.loadBalancer.ingress:
         return
     pool_condition = readiness.condition(service.status.conditions, load_balancer_pool.FROM_POOL)

@@ -17,6 +17,7 @@ from holdfast.api.features.backups.restore.copies.references import secret_texts
 from holdfast.api.features.backups.restore.objects import JOBS, POD_SPEC_PATHS, JsonObject, value_at
 from holdfast.api.features.backups.restore.rewriting import discard
 from holdfast.api.features.federation import placements
+from holdfast.api.objects import machine_ports
 
 _TRAFFIC = "it would compete for the original's host names and ports"
 _DEPLOYS = "it would deploy to the same places as the original"
@@ -114,6 +115,10 @@ def _isolate_service(service: JsonObject, copy: str) -> Iterator[str]:
     name = spec.get("externalName")
     if name and not re.search(rf"^[\w-]+\.{copy}$|\.{copy}\.svc(\.|$)", name):
         raise HeldBackError(_SERVERS)
+    if spec.get("loadBalancerClass") in (machine_ports.ONE_MACHINE, machine_ports.ALL_MACHINES):
+        spec["type"] = "ClusterIP"
+        discard(spec, "externalTrafficPolicy", *(f for f in spec if "loadbalancer" in f.lower()))
+        yield "it has no ports of the machines"
     if spec.get("type") == "LoadBalancer":
         spec["type"] = "NodePort"
         discard(spec, *(field for field in spec if "loadbalancer" in field.lower()))
