@@ -83,6 +83,9 @@ _ERROR_CODES = {
     StatusCode.UNIMPLEMENTED: RuntimeErrorCode.NOT_SUPPORTED,
 }
 _LEFTOVER_TASK = re.compile(r"cannot delete running task (\w+)")
+_BEING_REMOVED = "already in removing state"
+"""How containerd refuses to remove a container while another call is doing so."""
+_REMOVAL_POLL_S = 0.05
 _CRI_O_TIMEOUT = (-1, b"command timed out")
 """The exit code and error output with which CRI-O reports that ExecSync timed out."""
 _FILTERS = [f'namespace==k8s.io,topic=="{topic}"' for topic in translate.TOPICS]
@@ -135,13 +138,18 @@ class CriRuntime:
         """Make a remove call, ignoring NotFound.
 
         An abandoned start may leave a task that CRI considers exited but cannot remove. Each such
-        task is killed here once.
+        task is killed here once. A removal that is under way, as of a container that is restarting,
+        is waited for.
         """
         ended_tasks: set[str] = set()
+        deadline = time.monotonic() + SANDBOX_TIMEOUT_S
         while True:
             try:
                 await self._call(_ignore_not_found(method(request, timeout=SANDBOX_TIMEOUT_S)))
             except ContainerRuntimeError as failure:
+                if _BEING_REMOVED in failure.message and time.monotonic() < deadline:
+                    await asyncio.sleep(_REMOVAL_POLL_S)
+                    continue
                 leftover = _LEFTOVER_TASK.search(failure.message)
                 if leftover is None or leftover[1] in ended_tasks:
                     raise

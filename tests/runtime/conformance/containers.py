@@ -8,6 +8,8 @@ for two events of a container or sandbox: its start and its exit.
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from holdfast.runtime.interface import (
@@ -93,6 +95,13 @@ class Containers:
         await lab.runtime.remove_sandbox(sandbox_id)
         await lab.runtime.remove_sandbox(sandbox_id)
         await fails(lab.runtime.container_status(container_id), RuntimeErrorCode.NOT_FOUND)
+
+    async def test_a_container_can_be_removed_twice_at_once(self, lab):
+        sandbox_id, container_id = await lab.running("ended")
+        await lab.runtime.stop_container(container_id, 10)
+        await asyncio.gather(*(lab.runtime.remove_container(container_id) for _ in range(4)))
+        assert await lab.runtime.list_containers() == []
+        await lab.remove(sandbox_id)
 
     async def test_stop_and_remove_are_idempotent(self, lab):
         sandbox_id, container_id = await lab.running("ended")
