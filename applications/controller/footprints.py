@@ -6,6 +6,7 @@ It runs in a thread, so it reads only the entries that it is given, and never th
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1.core_pb2 import Pod
@@ -13,6 +14,8 @@ from holdfast.api.features.gateway import gateway
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims
 from holdfast.applications.controller import report_rows
+from holdfast.applications.model import names, port_addresses, published_ports
+from holdfast.applications.model.port_addresses import PortReach
 from holdfast.applications.operations import services
 from holdfast.system.structures import multimaps
 
@@ -50,6 +53,8 @@ class ApplicationFootprint(NamedTuple):
     """The addresses at which its hosts are served."""
     uses_gateway: bool = False
     """Whether the built-in gateway serves any of them."""
+    ports: Mapping[str, Sequence[str]] = MappingProxyType({})
+    """By machine, the ports such as "8080/tcp" that others reach only there."""
 
 
 def of(request: ApplicationReportRequest, sources: ReportSources) -> ApplicationFootprint:
@@ -58,7 +63,7 @@ def of(request: ApplicationReportRequest, sources: ReportSources) -> Application
     chosen = services.services_in(sources, live)
     chosen = services.select(sources, chosen, request.services) if request.services else chosen
     label = sources.layout.service_label
-    active = filter(readiness.pod_active, (entry.message for entry in sources.pods))
+    active = [*filter(readiness.pod_active, (entry.message for entry in sources.pods))]
     by_label = multimaps.grouped(active, lambda pod: pod.metadata.labels.get(label))
     ingresses = [message for key, message in live.items() if key[0] == "Ingress"]
     return ApplicationFootprint(
@@ -66,7 +71,21 @@ def of(request: ApplicationReportRequest, sources: ReportSources) -> Application
         [_of_service(request.namespace, s, by_label.get(s.label[1], ())) for s in chosen],
         frozenset(e.ip for each in ingresses for e in each.status.loadBalancer.ingress if e.ip),
         any(each.spec.ingressClassName in ("", gateway.CLASS_NAME) for each in ingresses),
+        _ports_by_machine(sources, chosen, active),
     )
+
+
+def _ports_by_machine(
+    sources: ReportSources, chosen: Sequence[DeployedService], pods: Sequence[Pod]
+) -> dict[str, list[str]]:
+    labels = {each.label[1] for each in chosen} | {names.label_value(each.name) for each in chosen}
+    exposing = (entry.message for entry in sources.labelled.get("Service", ()))
+    found: dict[str, list[str]] = {}
+    for port in port_addresses.published(exposing, pods):
+        nodes = {each.node for each in port.addresses if not published_ports.is_loopback(each.ip)}
+        if port.service in labels and len(nodes) == 1 and port.reach is not PortReach.EVERYWHERE:
+            found.setdefault(nodes.pop(), []).append(port.key)
+    return found
 
 
 def _of_service(namespace: str, service: DeployedService, among: Sequence[Pod]) -> ServiceFootprint:

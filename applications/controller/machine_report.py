@@ -49,7 +49,7 @@ class MachineReporter(NamedTuple):
         tasks = (each.next_run for each in application.services if each.next_run is not None)
         runs = {(pod.metadata.namespace, pod.metadata.name): pod for pod in tasks}
         homes = {name for each in application.services for name in each.pods}
-        homes.update(place.machine for place in volumes.values())
+        homes.update(application.ports, (place.machine for place in volumes.values()))
         homes.update(name for pod in runs.values() for name in filters.named_nodes(pod.spec) or ())
         for name in sorted(duties):
             await slices.pause()

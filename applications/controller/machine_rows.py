@@ -70,6 +70,7 @@ def row_of(
         volumes=sorted(local),
         hosts_lost=has_all_addresses or (application.uses_gateway and machine.is_only_gateway),
         host_addresses=sorted(addresses),
+        ports_lost=application.ports.get(name, ()),
         backup_at=min((place.backup_at for place in local.values()), default=0),
         may_have_backup=machine.is_control_node and is_in_directory,
     )

@@ -56,6 +56,11 @@ def observer(
     needs_class = is_offered and not any(map(classes.is_default, offered))
     application = view.get(kinds.APPLICATIONS, namespace, release.spec.application)
     original = application.message.status.copiedFrom if application else ""
+    marks = application.message.metadata.annotations if application else {}
+    is_replicated, node_count = (
+        marks.get(names.REPLICATED_ANNOTATION) == "true",
+        len(view.list("nodes")),
+    )
     policy, storage_format = policy_of(view, namespace), formats.in_view(view)
     features = (entry.message.status.declaredFeatures for entry in view.list("nodes"))
     has_machine_ports = all(machine_ports.FEATURE in each for each in features)
@@ -67,6 +72,8 @@ def observer(
         return replace(
             observation.observe(spec, namespace, found),
             has_pool=has_pool,
+            is_replicated=is_replicated,
+            has_several_nodes=node_count > 1,
             ingress_class=gateway.CLASS_NAME if needs_class else "",
             original=original,
             policy=policy,

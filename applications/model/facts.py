@@ -13,7 +13,8 @@ from holdfast.api.apps.v1.apps_pb2 import Deployment
 from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
 from holdfast.api.networking.v1.networking_pb2 import Ingress
-from holdfast.api.objects.storage import size_limits
+from holdfast.api.objects.storage import replicated, size_limits
+from holdfast.api.objects.storage.claims import former_classes
 from holdfast.applications.model import descriptions, names
 from holdfast.applications.model.service_workloads import ServiceWorkload, http_port, template_of
 
@@ -31,6 +32,8 @@ class ExistingClaim(NamedTuple):
     """Its class if it is ReadWriteMany, or else ""."""
     nominal_size: str = ""
     """The request that it has only because a claim needs one, or ""."""
+    pinned_class: str = ""
+    """Its class if it is replicated or was ever moved to another, which a release must repeat."""
 
 
 class CompileFacts(NamedTuple):
@@ -41,6 +44,8 @@ class CompileFacts(NamedTuple):
     """An image with a static /bin/busybox. Without one, an image's own shell does its work."""
     has_pool: bool = False
     """Whether the cluster has the storage class of replicated volumes."""
+    replicates: bool = False
+    """Whether all new volumes get that class."""
     ingress_class: str = ""
     """The class of the Ingresses if the layout `uses_default_class`, or "" to name none."""
     copied_from: str = ""
@@ -105,10 +110,12 @@ class CompileFacts(NamedTuple):
 def _existing_claim(claim: PersistentVolumeClaim) -> ExistingClaim:
     size = claim.spec.resources.requests.get("storage")
     is_shared = "ReadWriteMany" in claim.spec.accessModes
+    name = claim.spec.storageClassName
     return ExistingClaim(
         size.string if size else "",
-        claim.spec.storageClassName * is_shared,
+        name * is_shared,
         claim.metadata.annotations.get(size_limits.NOMINAL_SIZE, ""),
+        name if name == replicated.CLASS or former_classes(claim) else "",
     )
 
 

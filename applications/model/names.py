@@ -30,6 +30,8 @@ SITE_LABEL = application_labels.SITE_LABEL
 MANAGED_BY, SITE_MANAGER = application_labels.MANAGED_BY, application_labels.SITE_MANAGER
 GUEST_LABEL_PREFIX = "guest.compose.holdfast.dev/"
 """A pod's label for the container of each guest, whose value is the guest's label value."""
+REPLICATED_ANNOTATION = "holdfast.dev/replicated"
+"""On an Application, "true" after `app replicate`. Its new volumes are then replicated."""
 COPIED_FROM = "holdfast.dev/copied-from"
 """On the workloads and claims of a copy: the namespace of the original."""
 IMAGE_DIGEST_ANNOTATION = "compose.holdfast.dev/image-digest"

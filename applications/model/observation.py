@@ -34,6 +34,10 @@ class ObservedApplication:
     """Other objects of the namespace, whose names are taken. A client may leave some out."""
     has_pool: bool = False
     """Whether the cluster has the storage class of replicated volumes."""
+    is_replicated: bool = False
+    """Whether the Application has `names.REPLICATED_ANNOTATION`."""
+    has_several_nodes: bool = False
+    """A client does not look."""
     ingress_class: str = ""
     """The class of new Ingresses if the layout `uses_default_class`, or "" to name none."""
     original: str = ""

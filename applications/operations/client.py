@@ -194,10 +194,12 @@ class ApplicationClient:
             exposure.needs_built_in_class(self.client),
             _policy_of(self.client, self.namespace),
         )
+        marks = self.stored.metadata.annotations if self.stored else {}
         others = {(CLAIM, claim.metadata.name): claim for claim in listed.objects}
         return replace(
             observation.observe(self.identity, self.namespace, others | restore | own),
             has_pool=has_pool,
+            is_replicated=marks.get(names.REPLICATED_ANNOTATION) == "true",
             ingress_class=gateway.CLASS_NAME if needs_class else "",
             original=self.stored.status.copiedFrom if self.stored else "",
             policy=policy,

@@ -53,6 +53,7 @@ def facts_of(observed: ObservedApplication, previous: ReleaseRecord | None) -> C
     return CompileFacts(
         observed.namespace,
         has_pool=observed.has_pool,
+        replicates=observed.has_pool and observed.is_replicated,
         ingress_class=classes[0] if classes else observed.ingress_class,
         copied_from=observed.copied_from,
         is_confined=observed.policy.is_confined,

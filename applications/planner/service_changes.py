@@ -20,9 +20,11 @@ from holdfast.applications.model import (
     changes,
     descriptions,
     layouts,
+    losses,
     names,
     objects,
     ownership,
+    slots,
 )
 from holdfast.applications.model.records import (
     TASKS,
@@ -95,6 +97,8 @@ def summarize(
         ports = addresses.find(plan.record, observed)
         for change in found:
             change.ports.extend(ports.get(change.name, ()))
+            if observed.has_several_nodes and (held_by := planned.newly_held(change.name)):
+                change.details.append(losses.held_phrase(held_by))
     return found
 
 
@@ -181,6 +185,26 @@ class _PlannedServices:
             if change.after and objects.has_pods(change.after)
             if object_changes.replaces_pods(change, self._changes)
         }
+
+    def newly_held(self, name: str) -> list[str]:
+        """Return the volumes that keep a service's several pods together, if that is new."""
+        if name not in self.new:
+            return []
+        workload = self._get(descriptions.workload_of(self._spec, self.new[name]))
+        if slots.kind_of(self.new[name]) or workload.kind != "Deployment":
+            return []
+        old, new = (self._holders(tree) for tree in (workload.before, workload.after))
+        return new if new != old else []
+
+    def _holders(self, deployment: Tree | None) -> list[str]:
+        if deployment is None or deployment["spec"].get("replicas", 1) < 2:
+            return []
+        claims = (self._get((names.CLAIM, name)).after for name in objects.claims_of(deployment))
+        return sorted(
+            each["metadata"]["name"]
+            for each in claims
+            if each and "ReadWriteMany" not in each["spec"]["accessModes"]
+        )
 
     def _get(self, key: ObjectName) -> ObjectChange:
         return self._changes.get(key) or ObjectChange(*key, None, None, None)

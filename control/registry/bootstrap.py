@@ -43,7 +43,7 @@ from holdfast.control.registry.strategies.namespaces import PROTECTED
 from holdfast.system.network import ip_families
 
 IDENTITY = for_controller("bootstrap")
-STORAGE_CLASS = "standard"
+STORAGE_CLASS = claims.DEFAULT_CLASS
 """The default StorageClass's name.
 
 Clusters made by kind, minikube and GKE have a class of this name, so manifests written for them

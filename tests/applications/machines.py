@@ -6,7 +6,10 @@ from holdfast.api.identity import for_controller
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.rpc.v1 import applications_pb2 as wire
 from holdfast.control.controllers.csi import CsiProvisioner
+from holdfast.control.controllers.endpointslice.controller import EndpointSliceController
+from holdfast.control.controllers.machine_ports import MachinePortController
 from holdfast.control.controllers.persistentvolume import ClaimBinder
+from holdfast.control.controllers.port_homes import PortHomeController
 from holdfast.control.registry import Intent, IntentVerb
 from tests.applications.world_client import report_service
 from tests.support.fake_csi_driver import FakeCsiDriver, register
@@ -21,7 +24,8 @@ class ShopOnMachines(Shop):
     """Its pods start on n1."""
 
     def controllers(self):
-        return [*super().controllers(), ClaimBinder(), CsiProvisioner()]
+        ports = EndpointSliceController(), MachinePortController(), PortHomeController()
+        return [*super().controllers(), ClaimBinder(), CsiProvisioner(), *ports]
 
     @classmethod
     async def create(cls, seed=1, nodes=NODES):

@@ -131,6 +131,12 @@ async def test_the_hosts_need_a_gateway_and_their_addresses():
     assert found == ["No other gateway serves the hosts.", "The hosts stop answering at 192.0.2.2."]
 
 
+@pytest.mark.parametrize(("port", "lost"), [("8080:80", ["8080/tcp"]), ("127.0.0.1:8080:80", [])])
+async def test_a_port_that_others_reach_goes_with_its_machine(port, lost):
+    (machine,) = (await (await shop_with({"web": PLAIN | {"ports": [port]}})).report()).machines
+    assert (machine.ports_lost, losses.is_fatal(machine)) == (lost, bool(lost))
+
+
 async def test_only_a_good_backup_with_the_volume_counts():
     shop = await shop_with({"db": services()["db"]})
     saved = {"namespace": "default", "claim": "shop-data", "snapshot": SNAPSHOT}

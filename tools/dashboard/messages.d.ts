@@ -249,6 +249,19 @@ interface ApplicationReply {
   volumes: { name: string; size: string; phase: string; services: string[] }[];
   runs: { job: string; command: string; status: string; created: number }[];
 }
+interface ApplicationMachinesReply {
+  machines: {
+    name: string;
+    services: string[];
+    volumes: string[];
+    loss: string;
+    isFatal: boolean;
+  }[];
+  omitted: number;
+  hasOthers: boolean;
+  replicatedVolumes: string[];
+  notes: string[];
+}
 interface ReleaseRow {
   number: number;
   status: string;

@@ -63,6 +63,10 @@ MOVE_HELPER_PREFIX = "holdfast-move-"
 """The name prefix of the claims and pods in kube-system through which a move fills volumes."""
 RESTORE_HELPER_PREFIX = "holdfast-restore-"
 """The name prefix of those through which a restore or a standby does."""
+DEFAULT_CLASS = "standard"
+"""The name of the built-in StorageClass and VolumeSnapshotClass."""
+FORMER_CLASSES = "holdfast.dev/former-storage-classes"
+"""A claim annotation: the comma-separated classes from which it was moved."""
 REBOUND_TO = "holdfast.dev/rebound-to"
 """The claim annotation that names the volume by which a move or a standby has replaced its own.
 
@@ -234,6 +238,11 @@ def used_by(pod: core.Pod) -> Iterator[str]:
     for volume in pod.spec.volumes[:]:
         if is_claim(volume):
             yield name_of(pod, volume)
+
+
+def former_classes(claim: core.PersistentVolumeClaim) -> list[str]:
+    """Return the classes from which a claim was moved."""
+    return [*filter(None, claim.metadata.annotations.get(FORMER_CLASSES, "").split(","))]
 
 
 def holding_move(volume: core.PersistentVolume) -> str:

@@ -15,10 +15,12 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.objects import rollouts
 from holdfast.api.objects.rollouts import RevisionPhase
 from holdfast.api.rpc.v1 import resources_pb2 as wire
+from holdfast.api.rpc.v1.applications_pb2 import REPORT_MACHINES
 from holdfast.applications.commands.app.selection import changing_application
 from holdfast.applications.commands.projects import completers
 from holdfast.applications.commands.projects.replica_counts import parse_counts
-from holdfast.applications.operations import lifecycle
+from holdfast.applications.model import losses
+from holdfast.applications.operations import lifecycle, status
 from holdfast.applications.operations.lifecycle import LifecycleEvent
 from holdfast.cli import waits
 from holdfast.cli.output import diagnosis
@@ -95,10 +97,10 @@ class LifecycleProgress:
 
 def _is_only_watched(deployment: UnknownObject) -> bool:
     """Return whether all pods are new and ready, and only the rollback window is still open."""
-    status, analysis = deployment.status, rollouts.true_condition(deployment, rollouts.ANALYSIS)
+    state, analysis = deployment.status, rollouts.true_condition(deployment, rollouts.ANALYSIS)
     return (
-        status.observedGeneration >= deployment.metadata.generation
-        and status.replicas == status.availableReplicas == deployment.spec.replicas
+        state.observedGeneration >= deployment.metadata.generation
+        and state.replicas == state.availableReplicas == deployment.spec.replicas
         and analysis is not None
         and analysis.reason == RevisionPhase.OBSERVING
     )
@@ -169,3 +171,11 @@ async def scale(application: ApplicationClient, counts: dict[str, int], timeout:
     """
     async with _progress(application, timeout) as progress:
         await lifecycle.scale(application, counts, progress)
+    if several := [name for name, count in counts.items() if count > 1]:
+        report = await status.report(
+            application, REPORT_MACHINES, services=several, omit_forbidden=True
+        )
+        for text in filter(
+            None, (losses.kept_together(s, application.flags) for s in report.services)
+        ):
+            click.echo(text)

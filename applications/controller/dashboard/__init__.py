@@ -21,6 +21,7 @@ _ACTIONS = {
     "deploy": ("deploy", "deploy"),
     "edit-site": ("deploy", "edit"),
     "application": ("summary", "send_summary"),
+    "application-machines": ("machines", "send_machines"),
     "releases": ("summary", "follow_releases"),
     "undo-release": ("tasks", "undo"),
     "add-host": ("tasks", "add_host"),

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import PersistentVolumeClaim
     from holdfast.control.cache import CacheEntry
 
-_STANDARD = "standard"
+_STANDARD = claims.DEFAULT_CLASS
 
 
 def register(rules: HealthRules) -> None:

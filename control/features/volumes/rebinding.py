@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
     from holdfast.control.registry.drafts import RequestContext
 
-FORMER_CLASSES = "holdfast.dev/former-storage-classes"
-"""A claim annotation: the comma-separated classes from which it was moved."""
 MOVE_CONTROLLER = identity.for_controller("volume-move")
 STANDBY_CONTROLLER = identity.for_controller("standby")
 POOL_CONTROLLER = identity.for_controller("storage-pool")
@@ -42,7 +40,9 @@ def rebound_claim(
     claim: core.PersistentVolumeClaim = entry.copy_message()
     annotations = claim.metadata.annotations
     if class_name != class_of(claim):
-        annotations[FORMER_CLASSES] = ",".join(sorted({*_former_classes(claim), class_of(claim)}))
+        annotations[claims.FORMER_CLASSES] = ",".join(
+            sorted({*claims.former_classes(claim), class_of(claim)})
+        )
         for key in (claims.SELECTED_NODE, claims.PROVISIONER, claims.BETA_PROVISIONER):
             annotations.pop(key, None)
         _set_class(claim, class_name)
@@ -71,19 +71,15 @@ def keep_binding(
     """Keep users from rebinding a claim, and let their manifests go on naming a former class."""
     if context.caller in _REBINDERS:
         return
-    for key in (claims.REBOUND_TO, FORMER_CLASSES):
+    for key in (claims.REBOUND_TO, claims.FORMER_CLASSES):
         if (value := old.metadata.annotations.get(key)) is not None:
             new.metadata.annotations[key] = value
         elif key in new.metadata.annotations:
             del new.metadata.annotations[key]
-    former = _former_classes(old)
+    former = claims.former_classes(old)
     if former and (class_of(new) in former or not claims.specifies_class(new)):
         _set_class(new, class_of(old))
         new.spec.accessModes[:] = old.spec.accessModes  # They may have changed with the class.
-
-
-def _former_classes(claim: core.PersistentVolumeClaim) -> list[str]:
-    return [*filter(None, claim.metadata.annotations.get(FORMER_CLASSES, "").split(","))]
 
 
 def _set_class(claim: core.PersistentVolumeClaim, name: str) -> None:

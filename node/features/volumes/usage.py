@@ -82,7 +82,9 @@ class VolumeMeter:
         with contextlib.suppress(TimeoutError):
             async with concurrency.timeout(WAIT_S):
                 await shield(asyncio.wrap_future(measurement.expires_at))
+        is_pending = not measurement.expires_at.done()  # The result is stored before that changes.
         usage = copy_of(measurement.usage)
+        usage.is_pending = is_pending
         if query.directory and self._would_keep_deleted is not None:
             used_bytes = usage.used_bytes if usage.HasField("used_bytes") else None
             usage.no_room_if_deleted = not await self._would_keep_deleted(used_bytes)

@@ -61,6 +61,8 @@ def test_the_releases_variables_and_hosts_of_an_application(admin, wiki):
     admin.inspect("project-list")
     row(admin, "Applications", "wiki").click()
     admin.shows("Scheduled task", "Worker", f"https://{wiki}.example/", "mounted by web", "% full")
+    expect(row(admin, "Machines", "wiki-uploads")).to_contain_text("down until it returns")
+    admin.shows(f"holdfast app replicate -a wiki -n {wiki}")
 
     click(page, "Add a host")
     page.get_by_label("Host name").fill("shop.example")

@@ -21,6 +21,7 @@ import { INGRESSES } from "../client/discovery.js";
 import { useCall, useListing, useLive } from "../client/hooks.js";
 import { may } from "../client/rights.js";
 import { DiagnosisCard, Snippet } from "../panels/diagnosis.js";
+import { Machines } from "../panels/machines.js";
 import { LatestRelease, ReleaseLog, ReleaseTable } from "../panels/releases.js";
 import { RunBadge, RunPanel } from "../panels/run.js";
 import { Services } from "../panels/services.js";
@@ -110,6 +111,7 @@ export function ProjectPage({ target }) {
       title: "Overview",
       render: () => html`
         <${Overview} ...${parts} services=${state?.services ?? []}>
+          <${Machines} target=${target} revision=${revision} />
           ${mayRead && html`<${Card} title="Recent releases" flush aside=${html`<a href=${objectHref(target, { tab: "releases" })}>All releases</a>`}>${releaseTable(RECENT_RELEASES)}<//>`}
           ${mayReadVariables(namespace) === false && html`<p class="muted">Variables are kept in Secrets, which you may not read.</p>`}
         <//>
