@@ -11,23 +11,22 @@ import (
 
 const databaseSocket = "/tmp/.s.PGSQL.5432"
 
-// execute runs "add ROW" or "has ROW" on a file of rows.
+// execute runs "add ROW", "has ROW" or "list" on a file of rows.
 func execute(path, statement string) string {
 	verb, row, _ := strings.Cut(strings.TrimSpace(statement), " ")
 	if verb == "add" {
-		file, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
-		must(err)
-		defer file.Close()
-		_, err = file.WriteString("<" + row + ">\n")
-		must(err)
+		store(path, os.O_APPEND, "<"+row+">\n")
 	}
 	rows, _ := os.ReadFile(path)
+	if verb == "list" {
+		return strings.NewReplacer("<", "", ">\n", " ").Replace(string(rows))
+	}
 	return fmt.Sprint(strings.Contains(string(rows), "<"+row+">"))
 }
 
-// query returns nil if the project's database has the row after the statement.
-func query(statement string) (err error) {
-	answer := "true"
+// submit returns the answer of the project's database. Without one, it is "true".
+func submit(statement string) (answer string, err error) {
+	answer = "true"
 	scheme, place, _ := strings.Cut(os.Getenv("DATABASE_URL"), "://")
 	switch scheme {
 	case "sqlite":
@@ -35,6 +34,12 @@ func query(statement string) (err error) {
 	case "postgres":
 		answer, err = ask("tcp", strings.TrimSuffix(place, "/shop"), statement)
 	}
+	return answer, err
+}
+
+// query returns nil if the project's database has the row after the statement.
+func query(statement string) error {
+	answer, err := submit(statement)
 	if err == nil && answer != "true" {
 		err = fmt.Errorf("the database denies %q", statement)
 	}

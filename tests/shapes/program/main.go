@@ -52,7 +52,7 @@ func must(err error) {
 
 func write(path, text string) {
 	must(os.MkdirAll(filepath.Dir(path), 0o755))
-	must(os.WriteFile(path, []byte(text), 0o644))
+	store(path, os.O_TRUNC, text)
 }
 
 // copyFolder replaces each file in one step, so that no visitor gets half of one.

@@ -160,6 +160,10 @@ func respond(method, path string) (string, error) {
 	case folder == "uploads":
 		content, err := os.ReadFile(uploads + "/" + name)
 		return string(content), err
+	case path == "/stored/rows":
+		return submit("list")
+	case path == "/stored/uploads":
+		return contents(uploads)
 	}
 	return version, nil
 }

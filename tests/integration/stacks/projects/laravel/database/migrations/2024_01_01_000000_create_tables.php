@@ -20,6 +20,7 @@ return new class extends Migration {
             $table->string('order');
             $table->integer('release');
         });
+        Schema::create('orders', fn (Blueprint $table) => $table->string('order'));
         Schema::create('ticks', fn (Blueprint $table) => $table->string('minute'));
     }
 };
