@@ -375,6 +375,14 @@ SUITES = (
         needs_go=True,
     ),
     LongSuite(
+        "shapes-machines",
+        60,
+        "eleven projects on three booted machines, whose power cuts must go as `app status` says",
+        commands=("python -m tests.shapes.power_cuts",),
+        packages=(*MACHINE_PACKAGES, *PACKAGE_TOOLS, "buildah:buildah", "rsync:rsync"),
+        needs_go=True,
+    ),
+    LongSuite(
         "deploys",
         20,
         "a folder's way to HTTPS, also on the newest containerd, and OCI's tests of the registry",
