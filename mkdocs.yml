@@ -87,6 +87,7 @@ nav:
       - reference/compose.md
       - reference/compose-commands.md
       - reference/compose-volumes.md
+      - reference/swarm.md
       - reference/traefik.md
       - reference/compose-ports.md
       - reference/builds.md

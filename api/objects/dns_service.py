@@ -26,6 +26,11 @@ PORT = 53
 ALIASES_ANNOTATION = "holdfast.dev/dns-aliases"
 """On any Service: more names for it in its namespace, which may contain underscores and dots."""
 ALIASES_MAX = 32
+HOSTNAMES_ANNOTATION = "holdfast.dev/dns-hostnames"
+"""On any Service, with "true": the host name that each of its pods has from `task_templates`
+resolves in its namespace."""
+TASKS_LABEL = "tasks"
+"""Before any name of a project's service, it asks for the addresses of all pods, as in Swarm."""
 
 FORWARD_ANNOTATION = "holdfast.dev/dns-forward"
 DOMAINS_MAX = 32

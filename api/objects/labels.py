@@ -29,6 +29,9 @@ GATEWAY_NODE_LABEL = "holdfast.dev/gateway"
 GATEWAY_SWITCH_ANNOTATION = "holdfast.dev/gateway"
 """With "off" on kube-system, the built-in gateway's classes are deleted and not created again."""
 
+MANAGER_LABEL = "holdfast.dev/manager"
+"""The label, with the value "true", of the nodes that count as managers in a Swarm stack."""
+
 EXCLUDED_FROM_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
 """The label that excludes a node from load balancer traffic."""
 EXCLUDED_FOR_REBOOT = "holdfast-reboot"

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import eviction, intorstring
+from holdfast.api.objects import eviction, intorstring, replica_timing, slots
 
 if TYPE_CHECKING:
-    from holdfast.api.apps.v1.apps_pb2 import Deployment
+    from holdfast.api.apps.v1.apps_pb2 import Deployment, DeploymentStrategy
     from holdfast.api.core.v1.core_pb2 import Pod, PodTemplateSpec, VolumeSource
     from holdfast.api.policy.v1.policy_pb2 import PodDisruptionBudget
 
@@ -27,6 +27,7 @@ class OverlapRisk(StrEnum):
 
     RECREATE = "its Deployment has the strategy Recreate"
     NO_SURGE = "its Deployment has maxSurge 0"
+    PER_NODE = "its service has one pod on each node"
     HOST_PATH = "it can write to a host path"
     ONLY_WRITER = "it is the only replica that writes to its volume"
 
@@ -35,16 +36,34 @@ def overlap_risk(
     pod: Pod | PodTemplateSpec, deployment: Deployment | None, replicas: int
 ) -> OverlapRisk | None:
     """Return why no replacement may start beside a pod of a workload with that many replicas."""
-    if deployment is not None:
-        strategy = deployment.spec.strategy
-        if strategy.type == "Recreate":
+    if slots.is_per_node(pod):
+        return OverlapRisk.PER_NODE
+    if deployment is not None and not may_surge(deployment):
+        if deployment.spec.strategy.type == "Recreate":
             return OverlapRisk.RECREATE
-        if not intorstring.resolve(strategy.rollingUpdate.maxSurge, 1, round_up=True):
+        # Replicas that only take turns in an update run side by side all the time.
+        is_paced = replica_timing.UPDATE_PACE in deployment.metadata.annotations
+        if not is_paced or replicas <= 1 or slots.has_slots(pod):
             return OverlapRisk.NO_SURGE
     sources = written_sources(pod)
     if any(source.HasField("hostPath") for source in sources):
         return OverlapRisk.HOST_PATH
     return OverlapRisk.ONLY_WRITER if sources and replicas <= 1 else None
+
+
+def may_surge(deployment: Deployment) -> bool:
+    """Return whether a Deployment's strategy starts a new pod beside the old one."""
+    strategy, bounds = deployment.spec.strategy, deployment.spec.strategy.rollingUpdate
+    has_surge = intorstring.resolve(bounds.maxSurge, 1, round_up=True) > 0
+    return strategy.type != "Recreate" and (has_surge or not bounds.HasField("maxSurge"))
+
+
+def set_bounds(strategy: DeploymentStrategy, pods: int, *, stops_first: bool) -> None:
+    """Make a strategy replace this many pods at a time, in place."""
+    strategy.Clear()
+    strategy.type, bounds = "RollingUpdate", strategy.rollingUpdate
+    intorstring.set_number(bounds.maxSurge, 0 if stops_first else pods)
+    intorstring.set_number(bounds.maxUnavailable, pods if stops_first else 0)
 
 
 def written_sources(pod: Pod | PodTemplateSpec) -> list[VolumeSource]:

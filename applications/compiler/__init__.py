@@ -20,6 +20,7 @@ from holdfast.applications.compiler import (
     ingresses,
     networks,
     options,
+    tasks,
     volumes,
     workloads,
 )
@@ -128,6 +129,7 @@ def _compile_pod(compilation: Compilation, name: str) -> PodDraft:
     if pod.service.routes:
         ingresses.compile_routes(pod)
     hooks.compile_hooks(pod)
+    tasks.compile_tasks(pod)
     options.compile_options(pod)  # As in Compose, a hook gets no devices.
     return pod
 

@@ -18,7 +18,7 @@ from holdfast.api.messages import copy_of
 from holdfast.api.networking.v1 import networking_pb2 as networking
 from holdfast.api.objects import dns_service, machine_ports, network_policy, stable_addresses
 from holdfast.applications.compiler.context import Compilation, PodDraft, selecting
-from holdfast.applications.model import descriptions, names, published_ports
+from holdfast.applications.model import descriptions, names, published_ports, task_values
 from holdfast.applications.model.descriptions import hostname_field
 
 if TYPE_CHECKING:
@@ -83,7 +83,12 @@ def _add_names(pod: PodDraft) -> None:
         # Docker resolves the name of a container too, and its host name, which programs announce.
         numbered = {f"{compilation.spec.name}-{pod.name}-1".lower(), f"{own_name}-1"} - {*hosts}
         irregular += sorted(filter(dns_service.is_alias, numbered))
-        del irregular[dns_service.ALIASES_MAX :]
+    swarm_name = task_values.swarm_name(compilation.spec.name, pod.name).lower()
+    if dns_service.is_alias(swarm_name) and not compilation.facts.is_portable:
+        irregular = [*dict.fromkeys((*irregular, swarm_name))]
+    del irregular[dns_service.ALIASES_MAX :]
+    if pod.service.templates.hostname:
+        own.metadata.annotations[dns_service.HOSTNAMES_ANNOTATION] = "true"
     if irregular:
         own.metadata.annotations[dns_service.ALIASES_ANNOTATION] = ",".join(irregular)
 

@@ -5,6 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import itertools
 import json
 import posixpath
 from collections.abc import Iterator
@@ -12,13 +13,15 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import codec
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.messages import copy_of
 from holdfast.api.objects import application_helpers, node_files
 from holdfast.api.objects.pods.volume_fills import VolumeFill
 from holdfast.api.objects.pods.volume_options import VolumeOptions
+from holdfast.api.objects.slots import claim_name
 from holdfast.api.objects.storage import colocation, size_limits
 from holdfast.api.values import quantity
 from holdfast.applications.compiler import fill_scripts
-from holdfast.applications.model import descriptions, names, placement
+from holdfast.applications.model import descriptions, names, placement, slots
 from holdfast.applications.model.descriptions import CLAIM_SIZE
 
 if TYPE_CHECKING:
@@ -148,8 +151,19 @@ def _volume_source(compilation: Compilation, volume: ApplicationVolume) -> core.
         return core.VolumeSource(nfs=volume.nfs)
     if not volume.external and (names.CLAIM, volume.name) not in compilation.objects:
         _add_claim(compilation, volume)
+        _add_further_claims(compilation, volume)
     claim = core.PersistentVolumeClaimVolumeSource(claimName=volume.name)
     return core.VolumeSource(persistentVolumeClaim=claim)
+
+
+def _add_further_claims(compilation: Compilation, volume: ApplicationVolume) -> None:
+    """Add the claims that the ReplicaSet controller has made for slots, so that they grow too."""
+    if not (pattern := slots.claim_pattern(compilation.spec, volume)):
+        return
+    numbered = (claim_name(volume.name, pattern, number) for number in itertools.count(2))
+    for name in itertools.takewhile(compilation.facts.claims.__contains__, numbered):
+        (further := copy_of(volume)).name = name
+        _add_claim(compilation, further)
 
 
 def _add_claim(compilation: Compilation, volume: ApplicationVolume) -> None:

@@ -27,12 +27,13 @@ from holdfast.api.objects import (
     reloader,
     rollouts,
     run_states,
+    surge,
     templates,
 )
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.api.values import times
-from holdfast.applications.compiler import options
+from holdfast.applications.compiler import options, paces, tasks
 from holdfast.applications.compiler.context import Compilation, PodDraft, selecting
 from holdfast.applications.model import descriptions, health_checks, names, published_ports, roles
 from holdfast.applications.model.descriptions import (
@@ -178,6 +179,10 @@ def _deployment(members: Sequence[PodDraft], template: core.PodTemplateSpec) -> 
     spec.selector.matchLabels.update(pod.selector)
     spec.template.CopyFrom(template)
     _set_strategy(pod, spec.strategy, spec.template)
+    paces.set_pace(pod, deployment)
+    tasks.place(pod, spec.template.spec, may_overlap=surge.may_surge(deployment))
+    for member in members:
+        annotations.update(paces.restart_annotations(member))
     if ports := dict.fromkeys(
         port for m in members for port in published_ports.tcp_ports(m.service)
     ):
@@ -310,6 +315,8 @@ def _job(pod: PodDraft, template: core.PodTemplateSpec) -> Job:
 def _job_spec(pod: PodDraft, template: core.PodTemplateSpec) -> JobSpec:
     retries, replicas = pod.service.retries, descriptions.replicas_of(pod.service)
     template.spec.restartPolicy = "OnFailure" if retries else "Never"
+    template.metadata.annotations.update(paces.restart_annotations(pod))
+    tasks.place(pod, template.spec, may_overlap=False)
     return JobSpec(
         completions=replicas, parallelism=replicas, backoffLimit=retries, template=template
     )

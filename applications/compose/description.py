@@ -22,8 +22,10 @@ from holdfast.applications.compose import (
     extension,
     mounts,
     networking,
+    placeholders,
     processes,
     resources,
+    stacks,
     support,
     web_port,
 )
@@ -112,13 +114,14 @@ def _describe_service(
     reading.take_name(f"services.{name}", ("Service", names.object_name(name)))
     _check_guest(service)
     extension.check(reading.project, name, first_namers, is_job=is_job(reading.project, name))
+    service = placeholders.describe(stacks.prepare(service))
     processes.describe(service)
     resources.describe(service)
     networking.describe(service)
     mounts.describe(service, bind_mounts)
     address_rules.check(service)
     _describe_lifetime(service)
-    _describe_update(service)
+    stacks.describe_update(service)
     _describe_dependencies(service)
     for node in reading.options.nodes.get(name, ()):
         spec.pod.nodes.append(node)
@@ -142,23 +145,12 @@ def _check_guest(service: ServiceReading) -> None:
         service.refuse("network_mode", f"it would share a pod with {owner}, but {obstacle}")
 
 
-def _restart_policy(service: Tree) -> tuple[str, str, int | None]:
-    """Return the key that sets the policy, its condition, and the limit on restarts, if any."""
-    policy = service.get("deploy", {}).get("restart_policy")
-    if policy is not None:
-        condition = policy.get("condition", "on-failure" if policy.get("max_attempts") else "any")
-        condition = {"none": "no", "any": "always"}.get(condition, condition)
-        return "deploy.restart_policy", condition, policy.get("max_attempts")
-    condition, _, count = service.get("restart", "").replace("false", "no").partition(":")
-    return "restart", condition, int(count) if count else None
-
-
-def _may_complete(service: Tree) -> bool:
+def _may_complete(service: Tree, condition: str) -> bool:
     """Return whether a service that is no Job stays stopped once it has exited with 0.
 
     Without a restart policy, it does unless ports, routes or a health check show it to be a server.
     """
-    if condition := _restart_policy(service)[1]:
+    if condition:
         return condition in ("no", "on-failure")
     has_ports = service.keys() & {"ports", "expose"} or extension.settings_of(service).hosts
     return not (has_ports or processes.health_command(service) or proxy.labels_of(service))
@@ -167,16 +159,6 @@ def _may_complete(service: Tree) -> bool:
 def _describe_lifetime(service: ServiceReading) -> None:
     model, spec, project = service.model, service.spec, service.reading.project
     deploy, settings = model.get("deploy", {}), extension.settings_of(model)
-    if deploy.get("mode", "replicated") not in ("replicated", "replicated-job"):
-        reason = "the service would not run on every node; set deploy.replicas instead"
-        service.refuse("deploy.mode", reason)
-    if (
-        0
-        < deploy.get("placement", {}).get("max_replicas_per_node", 0)
-        < project.replicas(service.name)
-    ):
-        reason = "more replicas could share a node; remove it to accept that"
-        service.refuse("deploy.placement.max_replicas_per_node", reason)
     if "scale" in model or "replicas" in deploy:
         spec.replicas = project.replicas(service.name)
     spec.MergeFrom(
@@ -188,11 +170,8 @@ def _describe_lifetime(service: ServiceReading) -> None:
             mode=ServiceMode.JOB if is_job(project, service.name) else None,
         )
     )
-    key, condition, restarts = _restart_policy(model)
-    if condition not in ("", "no", "always", "unless-stopped", "on-failure"):
-        service.refuse(f"{key}.condition", "it must be none, on-failure or any")
-    elif restarts and condition != "on-failure":
-        service.refuse(f"{key}.max_attempts", "it needs the condition on-failure")
+    key, condition, restarts = policy = stacks.restart_policy(service)
+    stacks.describe_restarts(service, policy)
     if descriptions.is_lasting(spec):
         guests = project.guests.get(service.name, ())
         members = sum(name in service.reading.services for name in guests)
@@ -200,37 +179,14 @@ def _describe_lifetime(service: ServiceReading) -> None:
         is_left = not condition and service.reading.options.leaves_stopped and is_alone
         if condition == "no" or restarts or is_left:
             spec.maxRestarts = restarts or 0
-        spec.mode = ServiceMode.FINITE if _may_complete(model) else ServiceMode.SERVER
+        spec.mode = ServiceMode.FINITE if _may_complete(model, condition) else ServiceMode.SERVER
         return
+    if spec.placement.everyNode:
+        service.refuse("deploy.mode", "a job or a scheduled task cannot run on every node")
     if condition in ("always", "unless-stopped"):
         service.warn(key, "the service runs to completion, so it is restarted only if it fails")
     if condition not in ("", "no"):
         spec.retries = restarts or JOB_ATTEMPTS_MAX
-
-
-def _describe_update(service: ServiceReading) -> None:
-    """Describe `update_config`. Without it, a failed rollout of `up` pauses."""
-    settings, update = service.model.get("deploy", {}).get("update_config", {}), service.spec.update
-    key, rolls_back = "deploy.update_config", service.reading.options.rolls_back
-    if settings.get("order") in (descriptions.START_FIRST, descriptions.STOP_FIRST):
-        update.order = settings["order"]
-    elif "order" in settings:
-        service.refuse(f"{key}.order", "it must be start-first or stop-first")
-    is_gradual = 0 < settings.get("parallelism", 0) < service.reading.project.replicas(service.name)
-    if is_gradual and update.order == descriptions.STOP_FIRST:
-        reason = "stop-first stops all replicas at once; remove it, or write order: start-first"
-        service.refuse(f"{key}.parallelism", reason)
-    if "monitor" in settings:
-        update.monitorSeconds = processes.seconds(settings["monitor"])
-    action = settings.get("failure_action")
-    if action == "rollback":
-        update.rollback = True
-    elif action and rolls_back:
-        service.warn(f"{key}.failure_action", "ignored: a release that fails is always rolled back")
-    elif action not in (None, "pause"):
-        service.warn(f"{key}.failure_action", "ignored: only pause and rollback work")
-    if "monitor" in settings and not (rolls_back or update.rollback):
-        service.warn(f"{key}.monitor", "ignored: it needs failure_action: rollback")
 
 
 def _describe_dependencies(service: ServiceReading) -> None:

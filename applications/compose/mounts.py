@@ -13,7 +13,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects.pods import volume_options
 from holdfast.api.objects.pods.volume_options import VolumeOptions
 from holdfast.api.values import quantity
-from holdfast.applications.compose import binds, short_forms, support
+from holdfast.applications.compose import binds, placeholders, short_forms, support
 from holdfast.applications.compose.errors import located
 from holdfast.applications.compose.loader import COPY_BYTES_MAX
 from holdfast.applications.compose.projects import OWNER
@@ -182,7 +182,7 @@ def _check_disposable(service: ServiceReading, target: str) -> None:
 def _mount_named(service: ServiceReading, mount: Tree) -> None:
     reading, key, result = service.reading, mount["source"], _volume_mount(mount)
     declared, options_key = reading.project.model["volumes"][key], f"volumes.{key}.driver_opts"
-    volume = ApplicationVolume(name=names.object_name(declared["name"]))
+    name, volume = placeholders.volume_for(service, key)
     driver = declared.get("driver_opts", {})
     flags = dict(flag.partition("=")[::2] for flag in driver.get("o", "").split(","))
     if declared.get("driver", "local") != "local":
@@ -201,7 +201,7 @@ def _mount_named(service: ServiceReading, mount: Tree) -> None:
         _describe_claim(reading, key, volume)
     if use := declared.get(EXTENSION, {}).get("use"):
         volume.use = use.capitalize()
-    result.volume = reading.add_volume(f'the volume "{declared["name"]}"', volume)
+    result.volume = reading.add_volume(f'the volume "{name}"', volume)
     service.add_mount(result)
 
 

@@ -70,7 +70,7 @@ def _describe_endpoint_mode(service: ServiceReading) -> None:
     if mode == "dnsrr":
         service.spec.headless = True
     elif mode != "vip":
-        service.warn("deploy.endpoint_mode", "ignored: only vip and dnsrr work")
+        service.refuse("deploy.endpoint_mode", "it must be vip or dnsrr")
 
 
 def _exposed(model: Tree) -> list[int]:

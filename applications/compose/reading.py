@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 Tree = dict[str, Any]
 """A part of the loader's model."""
+ONLY_IN_DEPLOY = "ignored, as in Docker Compose: only `holdfast deploy` reads the file as a stack"
 
 
 class BuiltImage(NamedTuple):
@@ -93,6 +94,11 @@ class DescribeOptions(NamedTuple):
     namespace: str = ""
     policy: NamespacePolicy = NamespacePolicy()
     """What that namespace allows."""
+
+    @property
+    def is_stack(self) -> bool:
+        """Whether the keys and placeholders that only Swarm knows are honored."""
+        return not self.leaves_stopped
 
 
 @dataclass(slots=True)

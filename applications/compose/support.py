@@ -48,13 +48,11 @@ _SERVICE: dict[str, Any] = {
     "secrets": _FILE_MOUNT,
     "deploy": {
         **_keys("endpoint_mode labels mode replicas"),
-        "placement": {},
+        **_keys("placement restart_policy rollback_config update_config"),
         "resources": {
             "limits": _keys("cpus memory pids"),
             "reservations": _keys("cpus memory devices"),
         },
-        "restart_policy": _keys("condition max_attempts"),
-        "update_config": _keys("failure_action monitor order"),
     },
     "networks": {"*": _keys("aliases")},
     "ports": _keys("app_protocol host_ip mode name protocol published target"),
@@ -102,9 +100,6 @@ _HARMLESS = {
     rf"services\..+\.runtime=({'|'.join(PLAIN_OCI_RUNTIMES)})": (
         "the container runs with the node's default runtime"
     ),
-    r"services\..+\.deploy\.(rollback_config=|placement\.(preferences|max_replicas_per_node)=.*"
-    r"|restart_policy\.(delay=[0-9.]+\D?s|window=.*)"
-    r"|update_config\.(delay|max_failure_ratio|parallelism)=.*)": "it is for Swarm",
     rf"{_ATTACHED}\.(gw_)?priority=.*": "a pod has one interface for all its networks",
     r"services\..+\.bind\.(selinux=.*|recursive=(enabled|writable))": "a mount does not need it",
     r"(services\..+\.volumes\.volume|(networks|volumes|secrets|configs)\..+)\.labels=": (
@@ -121,13 +116,6 @@ _HARMLESS = {
 }
 _REFUSED = {
     r"services\..+\.pre_start\..*": "a hook has this from its service, so set it there",
-    r"services\..+\.deploy\.placement\.constraints=": (
-        "the service could run on any node; remove it, and to choose nodes, add a nodeSelector to"
-        " the Deployment"
-    ),
-    r"services\..+\.deploy\.restart_policy\.delay=.*": (
-        "the service would run again sooner; remove it, or give a task x-holdfast.schedule"
-    ),
     r"services\..+\.(provider|models)=.*": (
         "it needs a plugin of Docker; run that program as a service, or give its address"
     ),
@@ -172,6 +160,9 @@ _REFUSED = {
     r"networks\..+\.enable_icc=.*": f"{_OPEN_NETWORK}; use separate networks",
     r"networks\..+\.(enable_ip_masquerade=.*|gateway_mode_ipv[46]=isolated)": (
         f"{_OPEN_NETWORK}; use internal: true"
+    ),
+    r"networks\..+\.driver_opts\.encrypted=.*": (
+        "one network cannot be encrypted; remove it, and turn on WireGuard for the whole cluster"
     ),
     r"networks\..+\.driver_opts\..*": "the cluster's network has no such option; remove it",
     r"jobs=.*": "they would not run; make each a service with x-holdfast.schedule",

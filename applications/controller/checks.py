@@ -19,7 +19,7 @@ from holdfast.api.features.gateway.ingress.annotations import parse_options
 from holdfast.api.features.gateway.ingress.classes import INGRESSES
 from holdfast.api.messages import copy_of
 from holdfast.api.networking.v1.networking_pb2 import Ingress
-from holdfast.applications.controller import old_programs, quotas, surroundings
+from holdfast.applications.controller import old_programs, placements, quotas, surroundings
 from holdfast.applications.model import layouts, objects, privileges
 from holdfast.control.access.authorization import decide
 from holdfast.control.controllers.background import AdmissionCall
@@ -160,6 +160,7 @@ class AdmissionCheck:
             *(self._errors[key] for key in sorted(self._errors.keys() - repeated)),
             *(line for lines in hosts.values() for line in lines),
             *old_programs.errors(view, candidate),
+            *placements.errors(view, candidate),
             *quotas.shortages(view, candidate._replace(objects=admitted), self.pods),
         ]
 

@@ -27,7 +27,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.images import images
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import affinity, readiness, taints
+from holdfast.api.objects import affinity, readiness, slots, taints
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1.image_pulls_pb2 import ImagePullRequest, PulledImage
 from holdfast.api.values import names
@@ -377,6 +377,7 @@ def _choose_nodes(view: ClusterView, image: _Image) -> list[str]:
     used = (view.get("nodes", "", name) for name in sorted({each.spec.nodeName for each in pods}))
     chosen = [e.message for e in used if e and readiness.node_ready(e.message) and suits(e.message)]
     wanted = max(1, change.after["spec"].get("replicas", 1)) if change.after else 1
+    wanted = NODES_MAX if slots.is_per_node(pod) else wanted
     if len(chosen) < min(wanted, NODES_MAX):
         others = (node for node in ready_nodes() if suits(node) and node not in chosen)
         chosen += sorted(islice(others, COMPARED_NODES_MAX), key=rank)[: wanted - len(chosen)]

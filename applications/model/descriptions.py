@@ -455,7 +455,7 @@ def process_of(description: Description, service: str) -> bytes:
     process = copy_of(service_of(description.spec, service))
     for field in ("replicas", "http", "routes", "releaseCommand", "backup", "update", "variables"):
         process.ClearField(field)
-    for setting in ("checkCommand", "role", "resolvedRole"):
+    for setting in ("checkCommand", "role", "resolvedRole", "restart"):
         process.ClearField(setting)
     process.ClearField("maxRestarts")  # `up` and `deploy` differ in it.
     if process.resolvedImage.folders:  # The digest covers them, and stored specs may lack them.

@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.api.objects import slots
 from holdfast.api.objects.application_labels import application_in, holds_variables
 from holdfast.applications.model import names
 from holdfast.applications.model.names import CLAIM, ObjectName
@@ -131,6 +132,10 @@ def _is_used(item: ApplicationObject, templates: Sequence[PodTemplateSpec]) -> b
     if item.kind == "NetworkPolicy":
         labels = dict(item.message.spec.podSelector.matchLabels).items()
         return any(labels <= dict(template.metadata.labels).items() for template in templates)
+    patterns = (slots.claim_patterns(each.metadata.annotations).values() for each in templates)
+    further = (slots.further_claims(each, [item.name]) for found in patterns for each in found)
+    if item.kind == CLAIM and any(further):
+        return True
     sources = [volume.volumeSource for template in templates for volume in template.spec.volumes]
     return any(
         item.name

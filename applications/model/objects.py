@@ -8,13 +8,14 @@ from __future__ import annotations
 import base64
 import copy
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holdfast.api import codec, kinds
 from holdfast.api.core.v1.core_pb2 import PodTemplateSpec
 from holdfast.api.kinds.table import declarations
 from holdfast.api.messages import copy_of
+from holdfast.api.objects import slots
 from holdfast.api.objects.labels import LAST_APPLIED
 from holdfast.api.objects.release_marks import DESCRIBED, RECREATED_BY, RELEASE
 from holdfast.api.objects.run_states import CONFIG_HASH
@@ -188,6 +189,11 @@ def claims_of(tree: Tree | None) -> set[str]:
         for volume in template_of(tree).get("spec", {}).get("volumes", ())
         if volume["name"] in mounted and "persistentVolumeClaim" in volume
     }
+
+
+def slot_claims_of(tree: Tree | None, existing: Iterable[str]) -> set[str]:
+    """Return `claims_of`, and those of some claims that the workload's further slots have."""
+    return slots.with_further_claims(annotations_of(template_of(tree)), claims_of(tree), existing)
 
 
 def sources_of(tree: Tree | None) -> dict[ObjectName, str]:

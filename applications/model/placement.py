@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.objects import node_files
 from holdfast.api.objects.storage import replicated
-from holdfast.applications.model import descriptions
+from holdfast.applications.model import descriptions, slots
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
@@ -98,6 +98,8 @@ def _own_group(
         path for path in paths if not (node_files.is_public(path) or _SYSTEM_PATH.fullmatch(path))
     ]
     claims = filter(descriptions.is_claim, volumes)
+    if slots.spans_nodes(service):  # Each of its nodes has paths and claims of its own.
+        paths, claims = [], (each for each in claims if not slots.pattern_for(service, each))
     return ServiceGroup(
         frozenset([service.name]),
         frozenset(each.name for each in claims if shared_class(each, facts) != replicated.CLASS),

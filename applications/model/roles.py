@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.messages import copy_of
 from holdfast.api.values.names import HUB, STORED_IMAGES, image_repository
-from holdfast.applications.model import asset_folders, descriptions, layouts
+from holdfast.applications.model import asset_folders, descriptions, layouts, slots
 from holdfast.applications.model.descriptions import code_of, written_volumes
 
 if TYPE_CHECKING:
@@ -268,7 +268,8 @@ def _use_of(
     if (settled := volume.use or volume.resolvedUse) in [*VolumeUse]:
         return VolumeUse(settled)
     writers = (each for each in users if volume.name in written_volumes(each))
-    if any(roles[each.name] is ServiceRole.DATA for each in writers):
+    is_per_slot = any(slots.pattern_for(each, volume) for each in users)
+    if is_per_slot or any(roles[each.name] is ServiceRole.DATA for each in writers):
         return VolumeUse.DATA
     code = {each.name for each in users if roles[each.name] is ServiceRole.CODE}
     sources = asset_folders.sources_of(spec, volume, code) if code else ()

@@ -32,9 +32,12 @@ def kind_of(service: ApplicationService) -> SlotKind | None:
     return SlotKind.NUMBERED if service.templates.numbered else None
 
 
-def is_placed(service: ApplicationService) -> bool:
-    """Return whether the description says where a service runs, or its volumes must spread."""
-    return bool(service.placement.ByteSize()) or service.templates.numbered
+def spans_nodes(service: ApplicationService) -> bool:
+    """Return whether the description asks for a service's pods to be on several nodes."""
+    placement, has_several = service.placement, descriptions.replicas_of(service) > 1
+    return is_global(service) or (
+        has_several and bool(placement.maxPerNode or placement.spreadLabels)
+    )
 
 
 def pattern_for(service: ApplicationService, volume: ApplicationVolume) -> str:

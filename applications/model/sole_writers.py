@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from holdfast.applications.model import descriptions, handovers, layouts, roles
+from holdfast.applications.model import descriptions, handovers, layouts, roles, slots
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationService, ApplicationSpec
@@ -22,7 +22,7 @@ def must_not_overlap(spec: ApplicationSpec, key: ObjectName, trees: LiveTrees) -
     """
     tree = trees[key]
     is_single = tree["spec"].get("replicas", 1) <= 1
-    if not is_single or any(map(_may_share, _services_in(spec, key))):
+    if not is_single or any(_may_share(spec, each) for each in _services_in(spec, key)):
         return False
     others = (each for name, each in trees.items() if name[0] == "Deployment" and name != key)
     own = handovers.written_volumes(tree).difference(*map(handovers.written_volumes, others))
@@ -32,7 +32,7 @@ def must_not_overlap(spec: ApplicationSpec, key: ObjectName, trees: LiveTrees) -
 def second_pod_error(spec: ApplicationSpec, key: ObjectName, trees: LiveTrees, count: int) -> str:
     """Return why a Deployment that has had one pod must not get `count` of them, or ""."""
     written, described = handovers.written_volumes(trees[key]), _services_in(spec, key)
-    if not written or any(map(_may_share, described)):
+    if not written or any(_may_share(spec, each) for each in described):
         return ""
     sole, data = descriptions.sole_writers(spec).values(), roles.data_services(spec)
     is_alone = any(
@@ -54,6 +54,10 @@ def _services_in(spec: ApplicationSpec, key: ObjectName) -> list[ApplicationServ
     return [each for each in spec.services if descriptions.workload_of(spec, each) == key]
 
 
-def _may_share(service: ApplicationService) -> bool:
+def _may_share(spec: ApplicationSpec, service: ApplicationService) -> bool:
+    """A further pod shares nothing if it gets volumes of its own."""
     starts_first = service.update.order == descriptions.START_FIRST
+    own = slots.patterns_of(spec, service).keys()
+    if slots.is_global(service) or (own and own >= descriptions.written_volumes(service)):
+        return True
     return starts_first or descriptions.replicas_of(service) > 1

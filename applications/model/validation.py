@@ -23,7 +23,13 @@ from holdfast.api.objects.field_errors import IMMUTABLE, FieldErrors
 from holdfast.api.objects.pods import defaults, runtime_options, sysctls, volume_options, volumes
 from holdfast.api.values import names as name_rules
 from holdfast.api.values import quantity
-from holdfast.applications.model import descriptions, layouts, published_ports, templates
+from holdfast.applications.model import (
+    descriptions,
+    layouts,
+    published_ports,
+    stack_validation,
+    templates,
+)
 from holdfast.applications.model.descriptions import DependencyCondition, ServiceMode, VolumeOrigin
 from holdfast.applications.model.layouts import PROJECT, SITE
 from holdfast.applications.model.roles import ServiceRole, VolumeUse
@@ -203,6 +209,7 @@ def validate_spec(spec: api.ApplicationSpec, path: str, errors: FieldErrors) -> 
     if spec.layout == SITE and spec.name not in by_name:
         errors.required(f"{path}.services", "a Site needs a service with its own name")
     _cycles(by_name, f"{path}.services", errors)
+    stack_validation.validate_sharing(spec, path, errors)
 
 
 @sized_cache(4 * SERVICES_MAX, 4 * SPEC_BYTES_MAX)
@@ -220,6 +227,7 @@ def _settings(service: api.ApplicationService, path: str, errors: FieldErrors) -
     _preparation(service, path, errors)
     _pod(service, path, errors)
     _runtime_options(service, path, errors)
+    stack_validation.validate_settings(service, path, errors)
 
 
 def _items(

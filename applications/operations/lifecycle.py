@@ -20,7 +20,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.objects import grace_periods, readiness, run_states
+from holdfast.api.objects import grace_periods, readiness, run_states, slots
 from holdfast.api.objects.labels import RESTARTED_AT
 from holdfast.applications.model import (
     descriptions,
@@ -339,6 +339,9 @@ async def scale(
             raise ApiError(Reason.BAD_REQUEST, message)
     stopping = [each for each in chosen if not counts[each.key]]
     running = [each for each in chosen if counts[each.key]]
+    for service in (each for each in running if slots.is_per_node(each.workload.template)):
+        advice = "Change its placement.constraints, or stop and start it"
+        raise ApiError(Reason.BAD_REQUEST, f"{service.name} has one pod on each node. {advice}")
     _check_files_are_saved(deployed, stopping)
     await _check_no_autoscaler(application, running)
     after = dict(deployed.trees)

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.objects import readiness
+from holdfast.api.objects import readiness, slots
 from holdfast.api.objects.labels import DELETION_COST
 from holdfast.applications.operations import services
 
@@ -25,7 +25,12 @@ async def added(
 
     Raises ApiError.
     """
-    single = {each.key: each for each in group if each.workload.message.spec.replicas == 1}
+    single = {
+        each.key: each
+        for each in group
+        if each.workload.message.spec.replicas == 1
+        if not slots.has_slots(each.workload.template)  # A second pod would have another slot.
+    }
     originals = {pod.metadata.uid for pod in await services.list_pods(application)}
     async with contextlib.AsyncExitStack() as stack:
         for service in single.values():

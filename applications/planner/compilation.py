@@ -17,6 +17,7 @@ from holdfast.api.objects import machine_ports, rollouts, run_states
 from holdfast.api.objects.application_labels import holds_variables
 from holdfast.api.objects.pods import runtime_options, sysctls
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
+from holdfast.api.objects.replica_timing import RESTART_TIMING
 from holdfast.applications.compiler import CompileFacts
 from holdfast.applications.model import descriptions, objects, templates
 from holdfast.applications.model.names import CLAIM, WORKLOADS, ObjectName
@@ -149,7 +150,7 @@ def _with_plain_words(earlier: Description, description: Description) -> Descrip
 def _with_new_settings(earlier: Description, description: Description) -> Description:
     """Return `earlier` with those settings of `description` that do not count as a change.
 
-    These are the restart limit, and what a migration could not know.
+    These are the limit and the timing of restarts, and what a migration could not know.
     """
     spec, services = copy_of(earlier.spec), {each.name: each for each in description.spec.services}
     unchecked = {each.name for each in spec.services if not each.HasField("healthCheck")}
@@ -158,6 +159,8 @@ def _with_new_settings(earlier: Description, description: Description) -> Descri
         service.ClearField("maxRestarts")
         if new.HasField("maxRestarts") and descriptions.is_lasting(service):
             service.maxRestarts = new.maxRestarts
+        if descriptions.is_lasting(service):
+            service.restart.CopyFrom(new.restart)
         if service.HasField("resolvedImage"):
             continue
         _take_ignored_options(service, new)
@@ -284,7 +287,11 @@ def _with_policy(
     new = compiled.get((tree["kind"], tree["metadata"]["name"]))
     if new is None or tree["kind"] != "Deployment":
         return recorded
-    keys = (run_states.MAX_RESTARTS, *(_POLICY if recorded.service in selected else ()))
+    keys = (
+        run_states.MAX_RESTARTS,
+        RESTART_TIMING,
+        *(_POLICY if recorded.service in selected else ()),
+    )
     annotations = objects.annotations_of(new.tree)
     policy = {key: annotations.get(key) for key in keys}
     return recorded._replace(tree=objects.annotated(tree, policy))

@@ -63,7 +63,8 @@ _SETTINGS = {
     "resources": ("resources", "ulimits", "pidsLimit"),
     "devices": ("devices",),
     "privileges": ("securityContext",),
-    "restart policy": ("mode", "retries", "maxRestarts"),
+    "restart policy": ("mode", "retries", "maxRestarts", "restart"),
+    "placement": ("placement",),
     "update settings": ("update",),
 }
 """The fields of a service by the words for them."""

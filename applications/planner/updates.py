@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.features.gateway.gateway import COMPRESSION_ANNOTATION
+from holdfast.api.objects import slots
 from holdfast.api.objects.release_marks import DESCRIBED, RECREATED_BY
 from holdfast.api.objects.run_states import RunEvent
 from holdfast.applications.model import changes, descriptions, objects, stops
@@ -78,6 +79,8 @@ def _merge(
 ) -> UpdatedObject:
     """Merge the difference between an object's base and its description into `live`."""
     wanted = DescribedObject(described.tree, _base_of(inputs, key, described, live), stated=())
+    if live is not None and _leaves_nodes(live, described.tree):
+        live = objects.scaled(live, described.tree["spec"]["replicas"])
     if inputs.policy.of(described.service).is_restated:
         return _merge_restated(inputs, key, described.service, wanted, live)
     if live is not None and key[0] == "Job":
@@ -85,6 +88,14 @@ def _merge(
     if inputs.policy.resumes and key[0] == "Deployment" and not objects.has_pods(live):
         wanted = wanted._replace(forced=("replicas",))  # The failed release has stopped it.
     return UpdatedObject(changes.update_of(wanted, live).after)
+
+
+def _leaves_nodes(live: Tree, wanted: Tree) -> bool:
+    """Return whether a Deployment's replicas have followed its nodes, and no longer will."""
+    old, new = (
+        slots.kind_in(objects.annotations_of(objects.template_of(t))) for t in (live, wanted)
+    )
+    return old is slots.SlotKind.PER_NODE and new is not old and objects.has_pods(live)
 
 
 def _base_of(

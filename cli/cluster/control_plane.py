@@ -19,7 +19,7 @@ from holdfast.api.client import Client
 from holdfast.api.client.failover import FailoverProxy
 from holdfast.api.client.readyz import ReadinessCheck
 from holdfast.api.errors import ApiError, Reason
-from holdfast.api.objects.labels import GATEWAY_NODE_LABEL
+from holdfast.api.objects.labels import GATEWAY_NODE_LABEL, MANAGER_LABEL
 from holdfast.cli import access
 from holdfast.cli.cluster import plan, startup_timeout
 from holdfast.cli.cluster.console import print_line
@@ -59,20 +59,24 @@ async def create_join_token(client: Client, *, control: bool) -> str:
 async def label_gateway_nodes(client: Client, nodes: Iterable[str]) -> None:
     """Allow each node to run a gateway, unless that was decided before, and close the client.
 
-    A failure is only printed, because the cluster works without gateways.
+    The first node stands for the control node's machine in the constraints of stacks. A failure
+    is only printed, because the cluster works without these labels.
     """
     async with client:
-        for name in nodes:
+        for index, name in enumerate(nodes):
+            keys = (GATEWAY_NODE_LABEL,) if index else (GATEWAY_NODE_LABEL, MANAGER_LABEL)
             try:
-                await _with_retries(partial(_label_gateway_node, client, name))
+                await _with_retries(partial(_label_node, client, name, keys))
             except ApiError as error:
                 print_line(f"{name} was not labelled {GATEWAY_NODE_LABEL}=true: {error.message}")
 
 
-async def _label_gateway_node(client: Client, name: str) -> None:
+async def _label_node(client: Client, name: str, keys: Iterable[str]) -> None:
     metadata = (await client.get("nodes", name)).metadata
-    if GATEWAY_DEFAULTED not in metadata.annotations:
-        labels = {GATEWAY_NODE_LABEL: metadata.labels.get(GATEWAY_NODE_LABEL, "true")}
+    labels = {key: "true" for key in keys if key not in metadata.labels}
+    if GATEWAY_DEFAULTED in metadata.annotations:
+        labels.pop(GATEWAY_NODE_LABEL, None)
+    if labels or GATEWAY_DEFAULTED not in metadata.annotations:
         patch = {"metadata": {"labels": labels, "annotations": {GATEWAY_DEFAULTED: "true"}}}
         await client.patch("nodes", name, "", "merge", orjson.dumps(patch))
 

@@ -20,13 +20,16 @@ from holdfast.api.objects import events, listening_ports, readiness, run_states
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.release_marks import is_being_released
 from holdfast.api.objects.replica_settings import RUN_ONCE, STABLE_HOSTNAMES
+from holdfast.api.objects.replica_timing import RESTART_TIMING, UPDATE_PACE
 from holdfast.api.objects.run_states import RunEvent
+from holdfast.api.objects.slots import has_slots
 from holdfast.api.rollout.status import revision_of
 from holdfast.control.cache.indexes import OWNER
 from holdfast.control.controllers import file_handovers, port_homes, port_waits, stop_orders
 from holdfast.control.controllers.file_handovers import deployment_of
 from holdfast.control.controllers.pod_tally import ReplicaState
 from holdfast.control.controllers.reconcile import ClusterView, Decision, WriteAction
+from holdfast.control.controllers.slots import SlotTable
 from holdfast.control.controllers.updates import event_about, update_object
 from holdfast.control.registry.intents import Intent
 from holdfast.control.store import formats
@@ -37,7 +40,9 @@ if TYPE_CHECKING:
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.scale_down import Groups
 
-DEPLOYMENT_ANNOTATIONS = (run_states.MAX_RESTARTS, *run_states.WORKLOAD_KEYS, port_homes.RECORD)
+RESTART_KEYS = (run_states.MAX_RESTARTS, RESTART_TIMING)
+"""The annotations that a Deployment's pods get from it, and not from its template."""
+DEPLOYMENT_ANNOTATIONS = (*RESTART_KEYS, UPDATE_PACE, *run_states.WORKLOAD_KEYS, port_homes.RECORD)
 """The annotations that concern a Deployment itself, and none of its revisions."""
 _SYNC_WAIT_S = 0.1
 _SOURCE = events.EventSource("replicaset-controller")
@@ -138,6 +143,8 @@ def holds_new_pods(view: ClusterView, replica_set: ReplicaSet, groups: Groups, n
         deleted = (each.message for each in filter(None, found))
         if now < stop_orders.replacement_at(view, entry.message, replica_set, deleted):
             return True
+    if (table := _slots_of(view, replica_set)) and not table.free_for(replica_set, _active(groups)):
+        return True
     return _uncounted(view, replica_set, groups) is not None or (
         RUN_ONCE in replica_set.spec.template.metadata.annotations
         and any(group.active for group in groups)
@@ -160,7 +167,8 @@ def pod_templates(
     """
     entry = deployment_of(view, replica_set)
     settings = entry.message.metadata.annotations if entry else {}
-    once, limit = template.metadata.annotations.get(RUN_ONCE), settings.get(run_states.MAX_RESTARTS)
+    once, table = template.metadata.annotations.get(RUN_ONCE), _slots_of(view, replica_set)
+    restarts = restart_settings(entry.message) if entry else {}
     has_name = template.spec.hostname or template.spec.hostnameOverride or template.spec.hostNetwork
     is_numbered = settings.get(STABLE_HOSTNAMES) == "true" and not has_name
     kept, wait = [], None
@@ -168,17 +176,20 @@ def pod_templates(
         kept = file_handovers.predecessors(view, entry.message, replica_set.spec.template)
         wait = port_waits.wait_for(view, entry.message, replica_set)
     homes = port_homes.preferences(view, entry.message, replica_set) if entry else []
-    if not (once or limit or is_numbered or kept or wait or homes):
+    if not (once or table or restarts or is_numbered or kept or wait or homes):
         return None
     template = copy_of(template)
     if wait:
         template.metadata.annotations[listening_ports.AWAITED] = wait.annotation()
-    if limit:
-        template.metadata.annotations[run_states.MAX_RESTARTS] = limit
+    template.metadata.annotations.update(restarts)
     if once and _has_initialized(view, replica_set, groups):
         remove_where(template.spec.initContainers, lambda each: each.name in once.split(","))
     elif once:
         count = min(count, 1)
+    if entry and table:
+        chosen = table.free_for(replica_set, _active(groups))[:count]
+        prefix = _prefix(entry.message, replica_set) if is_numbered else ""
+        return table.templates_for(template, chosen, prefix, kept)
     templates = [copy_of(template) for _ in range(count)]
     if entry and is_numbered:
         taken = {pod.spec.hostname for pod in _pods(view, replica_set, groups)}
@@ -213,6 +224,18 @@ def halt_pods(view: ClusterView, replica_set: ReplicaSet) -> list[WriteAction] |
         else:
             actions.append(WriteAction(Intent.deletion_of(pod)))
     return actions
+
+
+def restart_settings(deployment: Deployment) -> dict[str, str]:
+    """Return those of `RESTART_KEYS` that a Deployment has."""
+    annotations = deployment.metadata.annotations
+    return {key: annotations[key] for key in RESTART_KEYS if key in annotations}
+
+
+def slot_victims(view: ClusterView, replica_set: ReplicaSet, groups: Groups) -> list[str]:
+    """Return the active pods in the order in which to delete them, or [] if they have no slots."""
+    table = _slots_of(view, replica_set)
+    return table.deletion_order(replica_set, _active(groups)) if table else []
 
 
 def deletion_order(pods: Mapping[str, Pod]) -> list[str] | None:
@@ -264,10 +287,24 @@ def _remove_replicas(
 
 
 def _hostnames(deployment: Deployment, replica_set: ReplicaSet) -> Iterator[str]:
-    """Revisions whose pods run at the same time must not share names."""
-    owner = deployment if deployment.spec.strategy.type == "Recreate" else replica_set
-    prefix = owner.metadata.name.replace(".", "-")[-_PREFIX_MAX:].lstrip("-")
-    return (f"{prefix}-{number}" for number in itertools.count(1))
+    return (f"{_prefix(deployment, replica_set)}-{number}" for number in itertools.count(1))
+
+
+def _prefix(deployment: Deployment, replica_set: ReplicaSet) -> str:
+    """Revisions whose pods run at the same time must not share host names, except in a slot."""
+    is_reused = deployment.spec.strategy.type == "Recreate" or has_slots(replica_set.spec.template)
+    owner = deployment if is_reused else replica_set
+    return owner.metadata.name.replace(".", "-")[-_PREFIX_MAX:].lstrip("-")
+
+
+def _slots_of(view: ClusterView, replica_set: ReplicaSet) -> SlotTable | None:
+    template = replica_set.spec.template
+    entry = deployment_of(view, replica_set) if has_slots(template) else None
+    return entry and SlotTable(view, entry.message, template)
+
+
+def _active(groups: Groups) -> set[str]:
+    return {name for group, names in groups.items() if group.active for name in names}
 
 
 def _pods(

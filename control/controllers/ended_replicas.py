@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.objects import readiness, run_states
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
 from holdfast.control.cache.indexes import OWNER
+from holdfast.control.controllers.docker_replicas import RESTART_KEYS, restart_settings
 from holdfast.control.controllers.reconcile import (
     NOTHING,
     WRITES_MAX,
@@ -50,7 +51,7 @@ class EndedReplicaController:
         entry = view.get(DEPLOYMENTS, key.namespace, key.name)
         if entry is None or entry.is_deleting:
             return NOTHING
-        limit = entry.message.metadata.annotations.get(run_states.MAX_RESTARTS)
+        settings = restart_settings(entry.message)
         pods = [*_pods_of(view, entry)]
         active = [pod for pod in pods if readiness.pod_active(pod.message)]
         # The ReplicaSet must first have given the kept pods to new ones.
@@ -59,9 +60,9 @@ class EndedReplicaController:
         has_restarted = has_pods and run_states.was_started_again(entry.message)
 
         def set_limit(pod: Pod) -> None:
-            pod.metadata.annotations.pop(run_states.MAX_RESTARTS, None)
-            if limit is not None:
-                pod.metadata.annotations[run_states.MAX_RESTARTS] = limit
+            for name in RESTART_KEYS:
+                pod.metadata.annotations.pop(name, None)
+            pod.metadata.annotations.update(settings)
 
         is_running = has_pods and entry.message.spec.replicas > 0
         useless = _useless(pods, has_restarted=has_restarted, is_running=is_running)
@@ -98,10 +99,10 @@ def _if_concerned(view: ClusterView, update: CacheUpdate[Deployment]) -> tuple[R
     if update.new is None:
         return ()
     new = update.new.message
-    old_limit = update.old and run_states.max_restarts(update.old.message)
+    old_settings = restart_settings(update.old.message) if update.old else {}
     # A Compose service's status changes when one of its pods has become ready or has ended.
     is_service = STABLE_HOSTNAMES in new.metadata.annotations
-    has_changed = is_service or old_limit != run_states.max_restarts(new)
+    has_changed = is_service or old_settings != restart_settings(new)
     return own_key(view, update) if has_changed or run_states.was_started_again(new) else ()
 
 

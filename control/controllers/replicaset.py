@@ -22,7 +22,7 @@ from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.messages import copy_of
 from holdfast.api.objects import events, labels, last_good, readiness
 from holdfast.api.objects.conditions import remove_conditions, set_count
-from holdfast.control.controllers import docker_replicas, scale_down
+from holdfast.control.controllers import docker_replicas, scale_down, slots
 from holdfast.control.controllers.ownership import PodOwner, pod_event_handler
 from holdfast.control.controllers.pod_tally import PodTally, ReplicaState
 from holdfast.control.controllers.reconcile import (
@@ -166,13 +166,18 @@ class ReplicaSetController:
             each = docker_replicas.pod_templates(view, replica_set, template, groups, batch_size)
             if each is None:
                 return owner.create_pods(template, batch_size), batch_size < missing
+            if claims := [*slots.claim_creations(view, replica_set, each)]:
+                return claims[: WRITES_MAX - 1], True
             return [owner.create_pods(own, 1)[0] for own in each], len(each) < missing
         if missing == 0:
             return [], False
         if (stops := docker_replicas.halt_pods(view, replica_set)) is not None:
             return stops[:batch_size], batch_size < len(stops)
         namespace = replica_set.metadata.namespace
-        chosen = scale_down.choose_victims(groups, batch_size, _pod_getter(view, namespace))
+        chosen = docker_replicas.slot_victims(view, replica_set, groups)[:batch_size]
+        chosen = chosen or scale_down.choose_victims(
+            groups, batch_size, _pod_getter(view, namespace)
+        )
         return [owner.delete_pod(view, name) for name in chosen], batch_size < -missing
 
 

@@ -20,6 +20,8 @@ from typing import NamedTuple
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
+from holdfast.api.objects import dns_service
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.netproxy.forwarding import HEADLESS, ready
 from holdfast.system.network.ip_families import parse_address
 
@@ -115,6 +117,8 @@ class ServiceNames:
     """The cluster IPs in canonical form. A headless Service has its stable addresses, or none."""
     ports: tuple[SrvPort, ...] = ()
     slices: tuple[SliceHosts, ...] = ()
+    has_tasks: bool = False
+    """Whether it is a name of a project's service, so that "tasks" leads to all its endpoints."""
 
     def records(self, labels: list[str]) -> list[DnsRecord] | None:
         """Return the records of the name that has `labels` before the Service's name.
@@ -129,6 +133,8 @@ class ServiceNames:
         match labels:
             case []:
                 return _records(self._targets()) or None
+            case [dns_service.TASKS_LABEL] if self.has_tasks:
+                return _records(self._endpoint_targets("")) or None
             case ["_tcp" | "_udp" | "_sctp" as protocol]:
                 return [] if any(self._port_targets("", protocol[1:])) else None
             case [label] if DNS_LABEL.fullmatch(label):
@@ -221,10 +227,11 @@ def names_of(
         target = spec.externalName.rstrip(".").lower()
         return ServiceNames(name, alias=target) if _is_valid(target) else None
     hosts = tuple(filter(None, (slice_hosts(service, endpoint_slice) for endpoint_slice in slices)))
+    has_tasks = COMPOSE_PROJECT in meta.labels
     if stable:
-        return ServiceNames(name, "", stable, _ports(spec.ports), hosts)
+        return ServiceNames(name, "", stable, _ports(spec.ports), hosts, has_tasks)
     if spec.clusterIP == HEADLESS:
-        return ServiceNames(name, slices=hosts)
+        return ServiceNames(name, slices=hosts, has_tasks=has_tasks)
     cluster_ips = tuple(filter(None, map(routable_address, spec.clusterIPs or [spec.clusterIP])))
     return ServiceNames(name, "", cluster_ips, _ports(spec.ports), hosts) if cluster_ips else None
 

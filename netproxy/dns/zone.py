@@ -21,7 +21,7 @@ from dataclasses import dataclass
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.discovery.v1 import discovery_pb2 as discovery
-from holdfast.api.objects import dns_service
+from holdfast.api.objects import dns_service, task_templates
 from holdfast.netproxy.dns.records import (
     DnsRecord,
     Names,
@@ -75,6 +75,7 @@ class DnsZone:
         self._services_per_namespace: Counter[str] = Counter()
         self._aliases: dict[Key, tuple[str, ...]] = {}  # Only of the Services that have any.
         self._by_alias: dict[Key, set[str]] = {}  # The Services of each namespace and alias.
+        self._with_hostnames: dict[str, set[str]] = {}  # By namespace. See `HOSTNAMES_ANNOTATION`.
         # The Services that have an address in each block of up to 256 addresses (see `_block`). An
         # index by address would be ten times as large.
         self._by_block: dict[str, list[Key]] = {}
@@ -97,6 +98,7 @@ class DnsZone:
                 self.forwarding = forwarding
                 self.version += 1
         self._set_aliases(key, dns_service.aliases(service) if service else ())
+        has_hostnames = self._set_hostnames(key, service)
         for domain in self._domains:
             claimed = service if service and domain.claims(service) else None
             self.version += domain.put(key, claimed, slices)
@@ -111,8 +113,10 @@ class DnsZone:
         else:
             del self._services[key]
         self._index(key, old, new)
-        if not (old and new and new.cluster_ips) or (
-            (old.cluster_ips, old.ports) != (new.cluster_ips, new.ports)
+        if (
+            has_hostnames
+            or not (old and new and new.cluster_ips)
+            or (old.cluster_ips, old.ports) != (new.cluster_ips, new.ports)
         ):
             self.version += 1
 
@@ -147,10 +151,9 @@ class DnsZone:
                 return ZoneLookup(namespace in self._services_per_namespace)
             case [*labels, service, namespace, "svc"]:
                 lookup = self._find_below((namespace, service), labels)
-                if lookup.exists or not self._by_alias:
+                if lookup.exists or not (self._by_alias or self._with_hostnames):
                     return lookup
-                owners = self._by_alias.get((namespace, ".".join([*labels, service])))
-                return self._find_below((namespace, min(owners)), []) if owners else lookup
+                return self._find_other_name(namespace, ".".join([*labels, service])) or lookup
             case [namespace, "pod"]:
                 return ZoneLookup(bool(_NAMESPACE.fullmatch(namespace)))
             # Like CoreDNS's "pods insecure", this does not check that there is such a pod.
@@ -183,6 +186,32 @@ class DnsZone:
         records = service.records(labels)
         cacheable = not (service.cluster_ips and len(labels) == 1)
         return ZoneLookup(records is not None, tuple(records or ()), cacheable)
+
+    def _find_other_name(self, namespace: str, name: str) -> ZoneLookup | None:
+        """Look up an alias, the tasks of an alias, or the host name of a pod."""
+        if owners := self._by_alias.get((namespace, name)):
+            return self._find_below((namespace, min(owners)), [])
+        first, _, rest = name.partition(".")
+        if first == dns_service.TASKS_LABEL and (owners := self._by_alias.get((namespace, rest))):
+            return self._find_below((namespace, min(owners)), [first])
+        label = task_templates.dns_label(name)
+        for owner in sorted(self._with_hostnames.get(namespace, ())):
+            lookup = self._find_below((namespace, owner), [label])
+            if lookup.exists and label != dns_service.TASKS_LABEL:
+                return lookup
+        return None
+
+    def _set_hostnames(self, key: Key, service: core.Service | None) -> bool:
+        """Note and return whether the host names of a Service's endpoints resolve."""
+        annotations = service.metadata.annotations if service else {}
+        namespace, name = key
+        is_wanted = annotations.get(dns_service.HOSTNAMES_ANNOTATION) == "true"
+        self.version += is_wanted != (name in self._with_hostnames.get(namespace, ()))
+        if is_wanted:
+            self._with_hostnames.setdefault(namespace, set()).add(name)
+        else:
+            multimaps.discard(self._with_hostnames, namespace, name)
+        return is_wanted
 
     def _set_aliases(self, key: Key, aliases: tuple[str, ...]) -> None:
         if aliases == self._aliases.get(key, ()):

@@ -162,7 +162,7 @@ class CompletionGuard:
         machine = self._machines.get(uid)
         if machine is None or (record := machine.find(event.container)) is None:
             return False
-        return restarts.completes(record, machine, event.exit_code)
+        return restarts.completes(record, machine, event.exit_code, event.finished_at)
 
     def _deliver_exit(
         self, uid: str, event: events.ContainerExited, is_shutting_down: asyncio.Future[bool]

@@ -158,6 +158,7 @@ class ContainerRecord:
         "disrupted",
         "ended",
         "ended_before",
+        "failed_at",
         "failures",
         "files_from",
         "first_status",
@@ -213,6 +214,7 @@ class ContainerRecord:
         self.attempt = 0
         self.restarts = 0
         self.failures = 0  # How many runs this agent has seen fail by themselves.
+        self.failed_at: tuple[float, ...] = ()  # When the last did, if the limit has a window.
         self.id = ""
         self.image_ref = ""
         self.started = False  # It runs, and its postStart hook and startup probe succeeded.

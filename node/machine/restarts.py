@@ -8,7 +8,7 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import application_helpers, run_states
+from holdfast.api.objects import application_helpers, replica_timing, run_states
 from holdfast.api.objects.pods.restarts import RESTART_ALL, action
 from holdfast.api.objects.readiness import NODE_STOPPED
 from holdfast.api.objects.storage import fencing
@@ -25,6 +25,8 @@ from holdfast.node.machine.events import ContainerFailed
 from holdfast.node.machine.state import PodState
 
 START_ERROR_CODE = 128  # The exit code reported for a container whose command could not be run.
+FAILURES_MAX = 1000
+"""How many failures within a window are remembered. A higher limit is never reached."""
 
 
 def policy(container: core.Container, pod: core.PodSpec) -> str:
@@ -52,7 +54,7 @@ def runs_once(record: ContainerRecord, pod: core.PodSpec) -> bool:
     return not runs_again(record, pod, UNKNOWN_CODE)
 
 
-def completes(record: ContainerRecord, state: PodState, exit_code: int) -> bool:
+def completes(record: ContainerRecord, state: PodState, exit_code: int, now: float) -> bool:
     """Return whether the exit of a running container ends it for good, whatever its policy is.
 
     Do not call it for an exit that the agent did not witness, because a server that was stopped
@@ -63,9 +65,24 @@ def completes(record: ContainerRecord, state: PodState, exit_code: int) -> bool:
     if record.init and not (exit_code and application_helpers.is_hook(record.name)):
         return False
     limit = run_states.max_restarts(state.pod)
-    if exit_code and (limit is None or record.failures < limit):
+    timing = replica_timing.restart_timing(state.pod.metadata.annotations)
+    used = len(_in_window(record, timing.window_s, now)) if timing.window_s else record.failures
+    if (exit_code or timing.after_success) and (limit is None or used < limit):
         return False
     return not is_interrupted(record, state)
+
+
+def count_exit(record: ContainerRecord, state: PodState, exit_code: int, now: float) -> None:
+    """Count an exit toward the limit on restarts, if it is one that the limit is about."""
+    timing = replica_timing.restart_timing(state.pod.metadata.annotations)
+    if (exit_code or timing.after_success) and not is_interrupted(record, state):
+        record.failures += 1
+        if timing.window_s:
+            record.failed_at = (*_in_window(record, timing.window_s, now), now)[-FAILURES_MAX:]
+
+
+def _in_window(record: ContainerRecord, window_s: int, now: float) -> list[float]:
+    return [each for each in record.failed_at if each > now - window_s]
 
 
 def is_interrupted(record: ContainerRecord, state: PodState) -> bool:
@@ -125,6 +142,7 @@ def after_end(record: ContainerRecord, pod: core.Pod, now: float) -> str:
         record.crash_delay_s, last_exit.ran_s, record.crash_max_s, record.crash_first_s
     )
     record.crash_delay_s = delay_s
+    delay_s = max(delay_s, replica_timing.restart_timing(pod.metadata.annotations).delay_s)
     if delay_s == 0.0:
         record.wait("", "", now)
         return ""

@@ -347,8 +347,8 @@ def _on_exited(state: PodState, event: events.ContainerExited, now: float, out: 
         out.append(RemoveContainer(record.ended.id))
     started_at = event.started_at or record.started_at
     suspended = state.suspend_grace_s is not None and record.stopping is not None
-    completes = restarts.completes(record, state, event.exit_code)
-    record.failures += bool(event.exit_code) and not restarts.is_interrupted(record, state)
+    completes = restarts.completes(record, state, event.exit_code, now)
+    restarts.count_exit(record, state, event.exit_code, now)
     restarts_with_all = state.restarting_all and record.target is None
     reason = RESTARTING_ALL if restarts_with_all and record.stopping else event.reason
     record.record_exit(

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects import task_templates
 from holdfast.api.objects.application_labels import is_application_pod
 from holdfast.api.values import quantity
 from holdfast.system.network import ip_families
@@ -66,6 +67,7 @@ def resolve(pod: core.Pod, container: core.Container, env_sources: EnvSources) -
     return {
         **{name: value for name, value in service_env.items() if name not in variables},
         **variables,
+        **task_templates.variables_of(pod, variables),
     }
 
 

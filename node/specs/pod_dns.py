@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from holdfast.api.core.v1 import core_pb2 as core
-from holdfast.api.objects import dns_service, stable_addresses
+from holdfast.api.objects import dns_service, stable_addresses, task_templates
 from holdfast.api.objects.pods import runtime_options
 from holdfast.api.objects.references import selects
 from holdfast.api.values.network_defaults import CLUSTER_DNS_IP
@@ -147,7 +147,8 @@ def hostname(pod: core.Pod, node_name: str) -> str:
     spec = pod.spec
     if spec.hostNetwork:
         return node_name
-    name = spec.hostnameOverride or spec.hostname or pod.metadata.name
+    name = task_templates.hostname_of(pod) or spec.hostnameOverride or spec.hostname
+    name = name or pod.metadata.name
     if len(name) <= HOST_NAME_BYTES_MAX:
         return name
     return name[:HOST_NAME_BYTES_MAX].rstrip("-.")

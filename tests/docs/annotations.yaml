@@ -28,6 +28,7 @@ sections:
       depends-on: Workload | The [objects that its pods wait for](dependencies.md), such as `service/db, job/migrate`.
       dns-aliases: Service | More [DNS names](services.md#dns) in its namespace.
       dns-forward: Service `kube-system/kube-dns` | The [DNS servers](services.md#dns) for some domains.
+      dns-hostnames: Service | With `true`, the [host names with placeholders](swarm.md#names-and-networks) of its pods resolve.
       egress-domains: NetworkPolicy | The [DNS names](network-policy.md#egress-by-dns-name) that its pods may reach.
       external-ip-ranges: Namespace `kube-system` | The addresses that [Services](../guides/services.md) may use as external IPs.
       erase-on-delete: Claim | `true` erases its built-in volume with it, instead of keeping a [deleted volume](../guides/storage.md#deleted-volumes).
@@ -49,6 +50,11 @@ sections:
       load-balancer-pool: Namespace `kube-system` | The addresses of [load balancers](services.md#load-balancers).
       max-restarts: Deployment | How often a failed container is restarted before its pod [takes one replica away](compose.md#restarts). Running pods get it too.
       may-complete: A Deployment's pod template | With `true`, each [completed pod](compose.md#restarts) takes one replica away.
+      restart-timing: Deployment, or a Job's pod template | The delay and the window of a [restart policy](swarm.md#the-deploy-section), as JSON. Running pods get it too.
+      update-pace: Deployment | The delay between [replacements](swarm.md#the-deploy-section), and the pace of a rollback, as JSON.
+      slots: A Deployment's pod template | `Numbered` gives each pod a [slot](swarm.md#placeholders-and-slots), and `PerNode` runs one on each node.
+      slot-claims: A Deployment's pod template | `CLAIM=PATTERN` for each claim of which every slot has its own, with its number in place of `{}`.
+      task-templates: A pod template | The host name and the variables whose [placeholders](swarm.md#placeholders-and-slots) the node fills in, as JSON.
       run-once: A Deployment's pod template | The init containers, with commas, that run only in [the first pod](compose.md#hooks).
       stable-hostnames: Deployment | With `true`, a pod gets the [host name](compose.md#host-names) of the one that it replaces.
       progress-deadline: Workload | How long a new pod of a [rollout](../guides/rollouts.md) may stay unready.
@@ -276,6 +282,7 @@ others: >
   holdfast.dev/has-available-replicas holdfast.dev/imported holdfast.dev/init-container
   holdfast.dev/delete-machines holdfast.dev/node-pool holdfast.dev/node-pool-uid
   holdfast.dev/erase-disks holdfast.dev/site-copy holdfast.dev/cluster-ca
+  holdfast.dev/manager holdfast.dev/slot
   holdfast.dev/lease-over holdfast.dev/leaving holdfast.dev/local holdfast.dev/on-node
   holdfast.dev/operation holdfast.dev/operation-result holdfast.dev/placed-from
   holdfast.dev/placed-revision holdfast.dev/pod-priority holdfast.dev/pod-routing

@@ -109,7 +109,8 @@ def of_application(plan: RestorePlan, original: LiveTrees, scope: RestoreScope) 
     needed = {key for tree in (*trees, *ingresses) for key in _references(tree)}
     needed.add((network_policy.RESOURCE, pods.policy))
     running = (tree for tree in trees if tree.get("spec", {}).get("replicas"))
-    items, mounted = [], {name for tree in running for name in objects.claims_of(tree)}
+    copied = [name for resource, name in own if resource == claims.CLAIMS]
+    items, mounted = [], {name for tree in running for name in objects.slot_claims_of(tree, copied)}
     for item in plan.items:
         key = item.key.resource, item.key.name
         if key not in own and not _is_needed(item, needed):

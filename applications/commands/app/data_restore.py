@@ -239,7 +239,7 @@ class DataRestore:
         held = [(tree, self._held(tree)) for tree in live.values()]
         await self._save()
         for tree, fields in held:
-            if fields and objects.claims_of(tree).isdisjoint(sparing):
+            if fields and objects.slot_claims_of(tree, sparing).isdisjoint(sparing):
                 await self._patch(tree["kind"], tree["metadata"]["name"], fields)
 
         async def running() -> list[str]:

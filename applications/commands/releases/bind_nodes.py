@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holdfast.api import codec
-from holdfast.api.core.v1.core_pb2 import Pod
+from holdfast.api.core.v1.core_pb2 import NodeSelectorRequirement, Pod
 from holdfast.api.errors import Reason, tolerating
 from holdfast.applications.commands.projects.project_lookup import POLL_S, pods_of
 from holdfast.applications.compose.errors import invalid
@@ -102,7 +102,7 @@ class BindNodes:
         client, namespace = self.cluster.client, self.cluster.namespace
         claims = (await client.list("persistentvolumeclaims", namespace)).objects
         bound = sorted(group.claims & {c.metadata.name for c in claims if c.spec.volumeName})
-        if self.local and not bound:
+        if self.local and not (bound or _constraints(self.spec, group)):
             return self.local
         pod = await client.create("pods", _probe_pod(self.spec, group, bound), namespace)
         try:
@@ -117,6 +117,11 @@ class BindNodes:
         finally:
             await client.delete("pods", pod.metadata.name, namespace)
         return self._machine_of(pod.spec.nodeName)
+
+
+def _constraints(spec: ApplicationSpec, group: ServiceGroup) -> list[NodeSelectorRequirement]:
+    members = (each for each in spec.services if each.name in group.services)
+    return [rule for each in members for rule in each.placement.constraints]
 
 
 def _probe_pod(spec: ApplicationSpec, group: ServiceGroup, claims: Sequence[str]) -> Pod:
@@ -134,6 +139,9 @@ def _probe_pod(spec: ApplicationSpec, group: ServiceGroup, claims: Sequence[str]
         pod.spec.nodeSelector.update(service.pod.nodeSelector)
         if service.build.architecture:
             pod.spec.nodeSelector["kubernetes.io/arch"] = service.build.architecture
+    if constraints := _constraints(spec, group):
+        required = pod.spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution
+        required.nodeSelectorTerms.add(matchExpressions=constraints)
     for name in claims:
         pod.spec.volumes.add(name=name).volumeSource.persistentVolumeClaim.claimName = name
     return pod

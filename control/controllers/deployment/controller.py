@@ -19,7 +19,7 @@ from holdfast.api.objects import events, intorstring, owners, readiness, release
 from holdfast.api.objects.conditions import set_count
 from holdfast.api.objects.labels import LEAVING
 from holdfast.control.controllers import docker_replicas
-from holdfast.control.controllers.deployment import progress, revisions, sizes
+from holdfast.control.controllers.deployment import paces, per_node, progress, revisions, sizes
 from holdfast.control.controllers.ownership import (
     OrphanIndex,
     PodOwner,
@@ -36,7 +36,6 @@ from holdfast.control.controllers.reconcile import (
     ReconcileKey,
     WriteAction,
     accepts_new_objects,
-    own_key,
 )
 from holdfast.control.controllers.registration import ControllerRegistration, registered
 from holdfast.control.controllers.supervision import (
@@ -71,6 +70,7 @@ class DeploymentRollout(NamedTuple):
     order_changes_at: float | None = None
     """When the new pods stop waiting for the old ones."""
     supervision: Supervision = UNSUPERVISED
+    limits: paces.RolloutLimits = paces.RolloutLimits()
 
     @property
     def all_sets(self) -> list[CacheEntry]:
@@ -90,8 +90,10 @@ class DeploymentController:
         self._rejections: dict[ReconcileKey, str] = {}
         self._supervisor = registered().create_supervisor(SOURCE)
         self._orphans = OrphanIndex(SETS)
+        per_node_index = per_node.PerNodeIndex()
         self.event_handlers: Mapping[str, EventHandler] = {
-            RESOURCE: own_key,
+            RESOURCE: per_node_index.deployment_changed,
+            "nodes": per_node_index.node_changed,
             SETS: self._set_changed,
             "pods": self._supervisor.with_pod_changes(_pod_gone),
             release_marks.RELEASES: self._supervisor.release_changed,
@@ -116,6 +118,8 @@ class DeploymentController:
             return Decision(_status(_load_rollout(view, deployment or entry.message, now), now)[0])
         if deployment is None:
             return NOTHING
+        if resize := per_node.resize(view, entry):
+            return Decision([resize])
         rollout = _load_rollout(view, deployment, now)
         orphans = self._orphans.in_namespace(view, key.namespace)
         ownership_writes = _claim_replica_sets(entry.message, [*rollout.all_sets, *orphans])
@@ -128,6 +132,7 @@ class DeploymentController:
         rollout = rollout._replace(supervision=supervision)
         actions = [self._track_rejection(key, action) for action in _step(view, rollout)]
         actions = actions or _replace_outdated(view, rollout, now)
+        actions = actions or per_node.remove_strays(view, deployment, rollout.new)[: WRITES_MAX - 1]
         revision_update = _sync_revision(entry, rollout)
         if revision_update is not None:
             return Decision([*actions, WriteAction(revision_update)])
@@ -136,7 +141,8 @@ class DeploymentController:
             prunable = [old for old in rollout.olds if old is not supervision.stable]
             expired = revisions.beyond_history_limit(deployment, prunable)
             actions += [WriteAction(Intent.deletion_of(old)) for old in expired]
-        due_at = min(filter(None, (computed.requeue_at, rollout.order_changes_at)), default=None)
+        deadlines = computed.requeue_at, rollout.order_changes_at, rollout.limits.resumes_at
+        due_at = min(filter(None, deadlines), default=None)
         return Decision((actions + status)[:WRITES_MAX], supervision.earliest(due_at))
 
     def _set_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -162,6 +168,7 @@ def _load_rollout(view: ClusterView, deployment: apps.Deployment, now: float) ->
     owned.sort(key=revisions.creation_order)
     new = revisions.find_new_set(deployment, owned)
     old_sets = [entry for entry in owned if entry is not new]
+    deployment, limits = paces.apply(view, deployment, new, old_sets, now)
     deployment, changes_at = docker_replicas.order_of(view, deployment, new, old_sets, now)
     spec = deployment.spec
     replicas = spec.replicas
@@ -171,14 +178,13 @@ def _load_rollout(view: ClusterView, deployment: apps.Deployment, now: float) ->
     rolling = spec.strategy.rollingUpdate
     surge = intorstring.resolve(rolling.maxSurge, replicas, round_up=True)
     unavailable = intorstring.resolve(rolling.maxUnavailable, replicas, round_up=False)
-    return DeploymentRollout(
-        deployment, new, old_sets, sizes.resolve_bounds(replicas, surge, unavailable)
-    )
+    desired = sizes.resolve_bounds(replicas, surge, unavailable)
+    return DeploymentRollout(deployment, new, old_sets, desired, limits=limits)
 
 
 def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
     """Create the new ReplicaSet, resize ReplicaSets, or update the new one's annotations."""
-    deployment, new, old_entries, desired, _, supervision = rollout
+    deployment, new, old_entries, desired, _, supervision, limits = rollout
     rolling = deployment.spec.strategy.type != "Recreate"
     new_set = _size_of(new) if new else None
     old_sets = [_size_of(old) for old in old_entries]
@@ -196,7 +202,7 @@ def _step(view: ClusterView, rollout: DeploymentRollout) -> list[WriteAction]:
     if new is None or new_set is None:
         return _create_new_set(view, rollout, old_sets)
     if rolling:
-        wanted = sizes.rolling_update_step(desired, new_set, old_sets)
+        wanted = paces.step(limits, desired, new_set, old_sets)
     else:
         has_old_pods = _must_wait(view, new, old_entries)
         wanted = sizes.recreate_step(desired, new_set, old_sets, has_old_pods)
@@ -239,7 +245,7 @@ def _create_new_set(
     view: ClusterView, rollout: DeploymentRollout, old_sets: list[sizes.ReplicaSetSize]
 ) -> list[WriteAction]:
     """Create the new template's ReplicaSet. The Recreate strategy first removes the old pods."""
-    deployment, _new, old_entries, desired, _, supervision = rollout
+    deployment, _new, old_entries, desired, _, supervision, limits = rollout
     if not accepts_new_objects(view, deployment.metadata.namespace):
         return []
     empty_set = sizes.ReplicaSetSize("", 0, 0, 0)
@@ -253,7 +259,7 @@ def _create_new_set(
     ):
         replicas = 0  # its share of requests must be recorded before it has pods
     else:
-        replicas = sizes.new_replica_set_size(desired, empty_set, old_sets)
+        replicas = paces.step(limits, desired, empty_set, old_sets).get(empty_set.name, 0)
     name = revisions.name_of(deployment)
     existing = view.get(SETS, deployment.metadata.namespace, name)
     if existing is not None:

@@ -20,6 +20,7 @@ from holdfast.api.discovery.v1 import discovery_pb2 as discovery
 from holdfast.api.kinds.indexes import NODE
 from holdfast.api.objects import (
     connection_holds,
+    dns_service,
     events,
     intorstring,
     owners,
@@ -243,6 +244,7 @@ def desired_endpoints(
     if not any(member.serving and not member.terminating for member in members):
         members = [member._replace(serving=member.serving or member.silent) for member in members]
     has_named_ports = any(intorstring.is_text(port.targetPort) for port in service.spec.ports)
+    has_hostnames = service.metadata.annotations.get(dns_service.HOSTNAMES_ANNOTATION) == "true"
     shared_ports = None if has_named_ports else _ports(service, ())
     by_group: dict[slices.SliceGroup, dict[str, slices.SliceEndpoint]] = {}
     for family, member in product(ip_families_of(service), members):
@@ -258,7 +260,7 @@ def desired_endpoints(
             member.node,
             member.name,
             member.uid,
-            member.hostname if member.subdomain == service.metadata.name else "",
+            member.hostname if has_hostnames or member.subdomain == service.metadata.name else "",
         )
     return by_group
 

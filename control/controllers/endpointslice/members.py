@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from holdfast.api.objects import readiness, run_states, unreachable
+from holdfast.api.objects import readiness, run_states, task_templates, unreachable
 from holdfast.api.objects.references import selects
 from holdfast.api.objects.requests import is_sidecar
 from holdfast.api.objects.rules.endpoints import endpoint_ip
@@ -136,7 +136,7 @@ def from_pod(pod: core.Pod) -> ServiceMember | None:
         pod.spec.nodeName,
         serving,
         pod.metadata.HasField("deletionTimestamp") or run_states.is_halted(pod),
-        pod.spec.hostname,
+        task_templates.dns_label(task_templates.hostname_of(pod)) or pod.spec.hostname,
         pod.spec.subdomain,
         ports,
         not serving and unreachable.is_marked_unready(pod),

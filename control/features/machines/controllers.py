@@ -1,4 +1,4 @@
-"""Reports to other features' controllers which machines are rebooting.
+"""Adds the controller of `managers`, and tells those of other features which machines reboot.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -7,11 +7,15 @@ from __future__ import annotations
 
 from holdfast.api.features.machines import machines
 from holdfast.control.controllers.reconcile import ClusterView
-from holdfast.control.controllers.registration import ControllerRegistry
+from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
+from holdfast.control.features.machines.managers import ManagerLabelController
 
 
 def register(controllers: ControllerRegistry) -> None:
-    """Add the reboots of Machines."""
+    """Add the controller, and the reboots of Machines."""
+    controllers.add(
+        ControllerRegistration(create=lambda _: ManagerLabelController(), runs_in_plan=False)
+    )
     controllers.reboots.append(_is_rebooting)
 
 

@@ -90,7 +90,7 @@ def test_only_a_volume_of_the_node_s_own_making_has_options(volume, text):
     assert len([*errors]) == 1
 
 
-@pytest.mark.parametrize(("scale", "names"), [(1, "p-web-1,web-1"), (2, None)])
+@pytest.mark.parametrize(("scale", "names"), [(1, "p-web-1,web-1,p_web"), (2, "p_web")])
 def test_the_name_of_a_single_container_resolves(tmp_path, scale, names):
     metadata = compiled(tmp_path, {"scale": scale}).objects["Service", "web"]["metadata"]
     assert metadata["annotations"].get(dns_service.ALIASES_ANNOTATION) == names

@@ -89,7 +89,9 @@ def test_old_and_new_pods_share_only_a_volume_with_several_writers(
     convert, settings, keys, other, strategy
 ):
     keys = WRITER | keys
-    deploy = {"update_config": {"order": keys.pop("order")}} if "order" in keys else {}
+    deploy = (
+        {"update_config": {"order": keys.pop("order"), "parallelism": 0}} if "order" in keys else {}
+    )
     converted = convert(settings, {"other": {"image": "web"} | other}, deploy=deploy, **keys)
     assert converted["Deployment", "web"]["spec"]["strategy"]["type"] == strategy
 

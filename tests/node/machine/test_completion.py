@@ -91,3 +91,41 @@ async def test_an_exit_during_a_reboot_is_no_completion(driver, is_shutting_down
     guard.deliver("uid", events.ContainerExited("main", run, 0, "", "", 1.0, 2.0))
     await delivered.wait()
     assert driver.status().phase == phase
+
+
+def restart(driver, attempt, code):
+    driver.exited(attempt=attempt, code=code)
+    assert driver.status().phase == "Running"
+    if attempt:
+        driver.wait()
+    driver.image()
+    driver.started(attempt=attempt + 1)
+
+
+def limit(driver, count, timing):
+    annotations = driver.machine.pod.metadata.annotations
+    annotations["holdfast.dev/max-restarts"] = str(count)
+    annotations["holdfast.dev/restart-timing"] = timing
+
+
+def test_only_the_failures_within_the_window_count(driver):
+    limit(driver, 1, '{"window_s": 100}')
+    for attempt in range(3):
+        driver.now += 101
+        restart(driver, attempt, 1)
+    driver.exited(attempt=3, code=1)
+    assert driver.status().phase == "Failed"
+
+
+def test_successful_exits_can_count_too(driver):
+    limit(driver, 2, '{"after_success": true}')
+    restart(driver, 0, 0)
+    restart(driver, 1, 1)
+    driver.exited(attempt=2, code=0)
+    assert driver.status().phase == "Succeeded"
+
+
+def test_even_the_first_restart_waits_for_the_delay(driver):
+    limit(driver, 2, '{"delay_s": 7}')
+    assert driver.exited(code=1).count("image main") == 0
+    assert driver.machine.find("main").next_at == driver.now + 7
