@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from holdfast.api.core.v1 import core_pb2 as core
 from holdfast.api.objects import application_helpers, replica_timing, run_states
+from holdfast.api.objects.application_labels import is_application_pod
 from holdfast.api.objects.pods.restarts import RESTART_ALL, action
 from holdfast.api.objects.readiness import NODE_STOPPED
 from holdfast.api.objects.storage import fencing
-from holdfast.api.objects.terminations import STATUS_UNKNOWN
+from holdfast.api.objects.terminations import RECYCLED_AFTER_S, STATUS_UNKNOWN
 from holdfast.node.machine.backoff import RetryBackoff, crash_delay
 from holdfast.node.machine.containers import (
     RESTARTING_ALL,
@@ -138,6 +139,8 @@ def after_end(record: ContainerRecord, pod: core.Pod, now: float) -> str:
         record.wait_reason = record.wait_message = ""
         return ""
     record.attempt += 1
+    if _has_recycled(last_exit, pod):
+        record.crash_delay_s = -1.0
     delay_s = crash_delay(
         record.crash_delay_s, last_exit.ran_s, record.crash_max_s, record.crash_first_s
     )
@@ -153,6 +156,12 @@ def after_end(record: ContainerRecord, pod: core.Pod, now: float) -> str:
     if record.hook_failure and delay_s <= record.crash_first_s:
         record.wait("PostStartHookError", record.hook_failure, record.next_at)
     return f"Back-off restarting failed container {record.name} in pod {name}"
+
+
+def _has_recycled(last_exit: ContainerExit, pod: core.Pod) -> bool:
+    """Return whether a service of an application has exited in order to start again."""
+    is_service = is_application_pod(pod.metadata.labels, pod.metadata.annotations)
+    return is_service and not last_exit.exit_code and last_exit.ran_s >= RECYCLED_AFTER_S
 
 
 def after_failed_start(

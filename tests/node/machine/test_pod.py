@@ -15,6 +15,7 @@ from typing import get_args
 import pytest
 
 from holdfast.api.core.v1 import core_pb2 as core
+from holdfast.api.objects.application_labels import COMPOSE_PROJECT
 from holdfast.node.machine import adoption, events
 from holdfast.node.machine.pod import PodMachine
 from holdfast.node.machine.transitions import TRANSITIONS
@@ -126,6 +127,35 @@ def test_restart_backoff_is_exponential(first_delay_s, max_delay_s, expected):
         driver.now += 1
         driver.started(attempt=attempt + 1)
         assert driver.container_status().restartCount == attempt + 1
+    assert waits == expected
+
+
+@pytest.mark.parametrize(
+    ("labels", "code", "ran_s", "expected"),
+    [
+        ({COMPOSE_PROJECT: "shop"}, 0, 12, [0, 0, 0, 0]),
+        ({COMPOSE_PROJECT: "shop"}, 0, 8, [0, 1, 2, 4]),
+        ({COMPOSE_PROJECT: "shop"}, 1, 12, [0, 1, 2, 4]),
+        ({}, 0, 12, [0, 1, 2, 4]),
+    ],
+)
+def test_a_service_that_recycles_itself_restarts_at_once(labels, code, ran_s, expected):
+    test_pod = pod()
+    test_pod.metadata.labels.update(labels)
+    driver = PodDriver(test_pod)
+    driver.run()
+    waits = []
+    for attempt in range(4):
+        started_at = driver.now
+        driver.now = exited_at = started_at + ran_s
+        ended = events.ContainerExited(
+            "main", f"main-{attempt}", code, "", "", started_at, exited_at
+        )
+        if "image main" not in driver.send(ended):
+            driver.wait()
+        waits.append(driver.now - exited_at)
+        driver.image()
+        driver.started(attempt=attempt + 1)
     assert waits == expected
 
 
