@@ -80,8 +80,8 @@ class GrowingCluster:
     def switch_on(self, machine: str) -> None:
         """Boot a machine."""
         self.log.append((time.time(), f"{machine} is switched on"))
-        self.machines.power_on(machine)
         self.census.powerless = set()
+        self.machines.power_on(machine)
         self.machines.add_loop_devices(machine, LOOP_DEVICES)
 
     def wait_until_whole(self) -> None:

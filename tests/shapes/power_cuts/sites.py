@@ -27,8 +27,9 @@ _TIMEOUT = "--timeout=14m"
 _LARAVEL = ProjectParts(
     needs={
         SITE: ("web", "app", "db"),
-        **dict.fromkeys(("web", "app", "db"), ()),
-        **dict.fromkeys(("worker", "scheduler"), ("db",)),
+        "web": ("app", "db"),
+        **dict.fromkeys(("app", "worker", "scheduler"), ("db",)),
+        "db": (),
     },
     start_s=90,
     stores=("rows", "uploads"),
@@ -66,8 +67,8 @@ class DeployedSite:
             for at, containers in history:
                 if any((c.namespace, c.service) == (self.name, service) for c in containers):
                     seen_at = at
-                if at > origin:
-                    failure = "no container runs" if at > seen_at + grace_s else ""
+                if at > origin and not seen_at < at <= seen_at + grace_s:
+                    failure = "" if at == seen_at else "no container runs"
                     samples[service].append(OutageSample(at - origin, failure))
         return samples
 
@@ -119,8 +120,9 @@ def parts_of(shape: projects.ProjectShape) -> ProjectParts:
     }
     services = (*serving, *(name for name, exists in others.items() if exists))
     stores = {"rows": shape.database, "uploads": shape.has_uploads}
+    clients = {"nginx": ("web", *database), "web": database, "worker": database}
     return ProjectParts(
-        needs={SITE: serving} | {name: database if name == "worker" else () for name in services},
+        needs={SITE: serving} | {name: clients.get(name, ()) for name in services},
         start_s=30,
         stores=[name for name, exists in stores.items() if exists],
         recycling=("worker",) if shape.worker == "recycling" else (),
