@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import json
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -26,7 +26,9 @@ from holdfast.api.feature_table import register_features
 from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
+    from holdfast.api.bulk.drain_plans import DrainPlan
     from holdfast.api.client import Client
+    from holdfast.api.core.v1.core_pb2 import Pod
 
 SKIP = "skip"
 """The result of `blocking_reason` for a pod that stays on the node without blocking the drain."""
@@ -54,6 +56,8 @@ class DrainOptions:
     """None gives each pod its own grace period."""
     disable_eviction: bool = False
     """Delete the pods without regard to disruption budgets or gates."""
+    ends_commands: bool = False
+    """Also remove the pods of applications' one-off commands. kubectl has no such flag."""
 
 
 class DrainObserver(Protocol):
@@ -153,8 +157,8 @@ async def pods_to_evict(client: Client, node: str, options: DrainOptions) -> lis
 
 def blocking_reason(pod: Any, options: DrainOptions) -> str:
     """Return why a pod blocks the drain, SKIP if it stays on the node, or "" if it can go."""
-    from holdfast.api.objects import owners
-    from holdfast.api.objects.pods import mirrors, scratch
+    from holdfast.api.objects import application_labels, owners
+    from holdfast.api.objects.pods import mirrors
     from holdfast.api.objects.storage import claims
 
     if claims.is_move_helper(pod):
@@ -167,32 +171,66 @@ def blocking_reason(pod: Any, options: DrainOptions) -> str:
         if options.ignore_daemonsets:
             return SKIP
         return "managed by a DaemonSet: add --ignore-daemonsets"
-    if owner is None and not finished and not options.force:
+    may_end = options.force or (options.ends_commands and application_labels.is_one_off(pod))
+    if owner is None and not finished and not may_end:
         return "has no controller to replace it: add --force"
-    has_empty_dir = any(
-        volume.volumeSource.HasField("emptyDir") and not scratch.is_only_for_start(pod.spec, volume)
-        for volume in pod.spec.volumes
-    )
-    if has_empty_dir and not finished and not options.delete_emptydir_data:
+    # Each release empties those of an application, so they hold nothing that is meant to last.
+    is_disposable = options.delete_emptydir_data or application_labels.is_deployed(pod)
+    if uses_empty_dir(pod) and not is_disposable:
         return "has an emptyDir volume: add --delete-emptydir-data"
     return ""
 
 
-async def capacity_warnings(client: Client, nodes: list[str], pods: list[Any]) -> list[str]:
-    """Return a warning for each workload whose replacement pods no other node can take.
+def uses_empty_dir(pod: Pod) -> bool:
+    """Return whether a pod has an emptyDir volume that it may still read."""
+    from holdfast.api.objects.pods import scratch
+
+    return pod.status.phase not in ("Succeeded", "Failed") and any(
+        volume.volumeSource.HasField("emptyDir") and not scratch.is_only_for_start(pod.spec, volume)
+        for volume in pod.spec.volumes
+    )
+
+
+async def plan(
+    client: Client,
+    nodes: list[str],
+    pods: Sequence[Pod],
+    options: DrainOptions,
+    targets: Mapping[tuple[str, str], str],
+) -> tuple[DrainPlan, list[str]]:
+    """Return what evicting some pods does to applications, and warnings about stranded pods.
+
+    `targets` has the node to which each claim moves, by its namespace and name. Raises ApiError.
+    """
+    from holdfast.api.bulk import drain_plans
+    from holdfast.api.objects.storage import claims
+
+    def stays_behind(pod: Pod) -> bool:
+        return all((pod.metadata.namespace, name) not in targets for name in claims.used_by(pod))
+
+    stranded, warnings = await _find_stranded(client, nodes, [*filter(stays_behind, pods)])
+    stopping = [] if options.pod_selector else nodes
+    return await drain_plans.observe(client, stopping, pods, targets, stranded), warnings
+
+
+async def _find_stranded(
+    client: Client, nodes: list[str], pods: Sequence[Pod]
+) -> tuple[set[tuple[str, str]], list[str]]:
+    """Return the workloads whose replacement pods no other node can take, and a warning for each.
 
     A failure of the check itself is returned as a warning, so it never fails a drain.
     """
+    from holdfast.api.objects import slots
     from holdfast.api.rpc.v1 import planning_pb2 as wire
 
-    if not pods:
-        return []
+    if not (pods := [pod for pod in pods if not slots.is_per_node(pod)]):
+        return set(), []
     names = [f"{pod.metadata.namespace}/{pod.metadata.name}" for pod in pods]
     request = wire.DrainRequest(nodes=nodes, pods=names)
     try:
         reply = await client.unary(_DRAIN, request, wire.DrainReply.FromString)
     except ApiError as error:
-        return [f"could not check whether other nodes can take the pods: {error.message}"]
+        return set(), [f"could not check whether other nodes can take the pods: {error.message}"]
     warnings = []
     for stranded in reply.stranded:
         owner = (
@@ -201,7 +239,7 @@ async def capacity_warnings(client: Client, nodes: list[str], pods: list[Any]) -
         )
         count = "1 pod has" if stranded.pods == 1 else f"{stranded.pods} pods have"
         warnings.append(f"{owner}: {count} nowhere to go and will stay Pending: {stranded.reason}")
-    return warnings
+    return {(each.namespace, each.name) for each in reply.stranded}, warnings
 
 
 async def evict_pods(

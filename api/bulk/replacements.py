@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING
 
 from holdfast.api import selectors
 from holdfast.api.errors import Reason, tolerating
-from holdfast.api.objects import eviction, owners, readiness
+from holdfast.api.objects import eviction, lone_pods, owners, readiness
 from holdfast.api.objects.conditions import condition
 from holdfast.api.objects.labels import LEAVING
 from holdfast.api.objects.surge import should_replace_first
 from holdfast.system.process import concurrency
 
 if TYPE_CHECKING:
-    from holdfast.api.apps.v1.apps_pb2 import ReplicaSet
+    from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
     from holdfast.api.client import Client
     from holdfast.api.core.v1.core_pb2 import Pod
 
@@ -40,17 +40,16 @@ async def replace_last_pods(
 
     A Deployment is skipped if the caller may not read it or label its pods.
     """
-    by_set: defaultdict[tuple[str, str], list[Pod]] = defaultdict(list)
-    for pod in pods:
-        owner = owners.controller_of(pod.metadata)
-        is_serving = readiness.pod_active(pod) and readiness.pod_ready(pod)
-        if owner is not None and owner.kind == "ReplicaSet" and is_serving:
-            by_set[owner.name, pod.metadata.namespace].append(pod)
+    serving = (pod for pod in pods if readiness.pod_active(pod) and readiness.pod_ready(pod))
     started = []
-    for key, originals in by_set.items():
+    for key, originals in by_replica_set(serving).items():
         with tolerating(Reason.NOT_FOUND, Reason.FORBIDDEN):
-            if deployment := await _start(client, await client.get(_SETS, *key), originals):
-                on_waiting(f"deployment/{deployment} ({key[1]}) starts on another node first")
+            deployment = await deployment_of(client, *key)
+            if deployment is not None and await starts_first(client, deployment, originals):
+                for pod in originals:
+                    await client.patch("pods", pod.metadata.name, key[1], "merge", _PATCH)
+                name = deployment.metadata.name
+                on_waiting(f"deployment/{name} ({key[1]}) starts on another node first")
                 started.append(key)
     with contextlib.suppress(TimeoutError):
         async with concurrency.timeout(TIMEOUT_S):
@@ -70,18 +69,31 @@ def _is_under_way(replica_set: ReplicaSet, pods: Iterable[Pod]) -> bool:
     )
 
 
-async def _start(client: Client, replica_set: ReplicaSet, pods: Sequence[Pod]) -> str:
-    """Label the pods and return their Deployment's name, or return "" if they are just evicted."""
-    namespace, owner = replica_set.metadata.namespace, owners.controller_of(replica_set.metadata)
-    if owner is None or owner.kind != "Deployment":
-        return ""
-    deployment = await client.get("deployments.apps", owner.name, namespace)
-    budgets = await client.list(eviction.RESOURCE, namespace)
-    if not should_replace_first(deployment, pods, budgets.objects):
-        return ""
+def by_replica_set(pods: Iterable[Pod]) -> dict[tuple[str, str], list[Pod]]:
+    """Return the pods of each ReplicaSet, by its name and its namespace."""
+    found: defaultdict[tuple[str, str], list[Pod]] = defaultdict(list)
     for pod in pods:
-        await client.patch("pods", pod.metadata.name, namespace, "merge", _PATCH)
-    return owner.name
+        owner = owners.controller_of(pod.metadata)
+        if owner is not None and owner.kind == "ReplicaSet":
+            found[owner.name, pod.metadata.namespace].append(pod)
+    return found
+
+
+async def deployment_of(client: Client, name: str, namespace: str) -> Deployment | None:
+    """Return the Deployment of a ReplicaSet, if it has one. Raises ApiError."""
+    owner = owners.controller_of((await client.get(_SETS, name, namespace)).metadata)
+    if owner is None or owner.kind != "Deployment":
+        return None
+    deployment: Deployment = await client.get("deployments.apps", owner.name, namespace)
+    return deployment
+
+
+async def starts_first(client: Client, deployment: Deployment, pods: Sequence[Pod]) -> bool:
+    """Return whether these ready pods are replaced before they stop. Raises ApiError."""
+    if lone_pods.runs_alone(deployment, pods[0]):
+        return False
+    budgets = await client.list(eviction.RESOURCE, deployment.metadata.namespace)
+    return should_replace_first(deployment, pods, budgets.objects)
 
 
 async def _wait(client: Client, name: str, namespace: str) -> None:

@@ -6,8 +6,12 @@ Pure module: no I/O, clock or randomness.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from holdfast.api.objects.labels import COMPOSE_PROJECT
+
+if TYPE_CHECKING:
+    from holdfast.api.core.v1.core_pb2 import Pod
 
 SITE_LABEL = "app"
 SERVICE_LABEL = "compose.holdfast.dev/service"
@@ -16,6 +20,8 @@ STORED_SUFFIX = f".project{VARIABLES_SUFFIX}"
 MANAGED_BY, SITE_MANAGER = "app.kubernetes.io/managed-by", "holdfast-deploy"
 PROCESS_ANNOTATION = "compose.holdfast.dev/process"
 """On a pod template of a site, the name of its process type, such as "web"."""
+ONE_OFF_ANNOTATION = "compose.holdfast.dev/one-off"
+"""On the pod of a command that a user runs beside a service."""
 WEB_PROCESS = "web"
 """The process type of the service that has a site's name."""
 PROJECT_GRACE_S, SITE_GRACE_S = 10, 30
@@ -45,3 +51,13 @@ def holds_variables(secret: str, labels: Mapping[str, str]) -> bool:
 def is_application_pod(labels: Mapping[str, str], annotations: Mapping[str, str]) -> bool:
     """Return whether a pod belongs to a site or a project. A site's pods lack `MANAGED_BY`."""
     return COMPOSE_PROJECT in labels or PROCESS_ANNOTATION in annotations
+
+
+def is_one_off(pod: Pod) -> bool:
+    """Return whether a pod runs a user's command beside a service of an application."""
+    return ONE_OFF_ANNOTATION in pod.metadata.annotations
+
+
+def is_deployed(pod: Pod) -> bool:
+    """Return whether Holdfast has made a pod from the description of an application."""
+    return is_application_pod(pod.metadata.labels, pod.metadata.annotations) or is_one_off(pod)

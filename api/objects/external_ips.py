@@ -22,6 +22,7 @@ from ipaddress import (
 )
 from typing import TYPE_CHECKING
 
+from holdfast.api.objects import machine_ports
 from holdfast.api.objects.load_balancer_pool import NAMESPACE
 from holdfast.system.network import ip_families
 
@@ -44,8 +45,9 @@ def is_externally_accessible(service: core.Service) -> bool:
 
 
 def index_values(service: core.Service) -> list[str]:
-    """Return a Service's values in `INDEX`."""
-    balanced = (item.ip for item in service.status.loadBalancer.ingress if item.ip)
+    """Return a Service's values in `INDEX`. One of `machine_ports` has only some of its ports."""
+    ingress = () if machine_ports.is_published(service) else service.status.loadBalancer.ingress
+    balanced = (item.ip for item in ingress if item.ip)
     return sorted({ip_families.canonical(text) for text in (*service.spec.externalIPs, *balanced)})
 
 

@@ -13,7 +13,9 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
+from holdfast.api.objects.application_labels import SERVICE_LABEL
 from holdfast.api.objects.conditions import condition
+from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.port_grants import HostPortKey
 
 if TYPE_CHECKING:
@@ -28,6 +30,8 @@ FEATURE = "MachinePorts"
 MOVE = "holdfast.dev/move-ports"
 """Asks for the ports to move to the named node, or with "" to leave those that are cordoned or
 down for one that has a pod. The leader removes the annotation once it has dealt with it."""
+MOVE_REFUSAL = "holdfast.dev/move-ports-refusal"
+"""Why the leader has not carried out the last such request."""
 OPEN = "holdfast.dev/PortsOpen"
 """The type of the condition that says whether clients reach the ports."""
 INDEX = "machine-port"
@@ -77,6 +81,15 @@ def state_of(service: Service) -> Condition | None:
     """Return the condition `OPEN`, or None if the leader has not seen the Service yet."""
     found: Condition | None = condition(service.status.conditions, OPEN)
     return found
+
+
+def move_command(service: Service) -> str:
+    """Return the command that takes a Service's ports off machines that are cordoned or down."""
+    meta = service.metadata
+    if (project := meta.labels.get(COMPOSE_PROJECT)) and SERVICE_LABEL in meta.labels:
+        flags = f"-a {project} -n {meta.namespace}"
+        return f"holdfast app move-ports {meta.labels[SERVICE_LABEL]} {flags}"
+    return f"holdfast annotate service/{meta.name} -n {meta.namespace} {MOVE}="
 
 
 def index_values(service: Service) -> list[str]:

@@ -3,7 +3,8 @@
 The gateway connects from an address of the cluster, so `allow 10.0.0.0/8; deny all;` would admit
 every visitor. Such a proxy must take the address from the gateway's header. This module reads what
 the project shows of its configuration: the files that it mounts, and those that its Dockerfile
-copies into the folder of nginx, Caddy or Apache.
+copies into the folder of nginx, Caddy or Apache. A machine that forwards a published port to pods
+on other machines hides the client in the same way, and has no header.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -19,9 +20,11 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.values.network_defaults import POD_CIDR
+from holdfast.applications.model import descriptions, published_ports
 from holdfast.system.text.escapes import printable
 
 if TYPE_CHECKING:
+    from holdfast.api.applications.v1.applications_pb2 import ApplicationService
     from holdfast.applications.compose.reading import ServiceReading
 
 SOURCES_MAX = 100
@@ -74,12 +77,16 @@ _PROXIES = (
 def check(service: ServiceReading) -> None:
     """Refuse a served service whose rules would take the gateway for the visitor."""
     spec, reading = service.spec, service.reading
-    if not spec.HasField("http") or reading.options.promoted is not None:
+    is_served, replicas = spec.HasField("http"), reading.project.replicas(service.name)
+    is_forwarded = reading.options.rolls_back and _is_forwarded(spec, replicas)
+    if not (is_served or is_forwarded) or reading.options.promoted is not None:
         return
     texts = {
         path: _COMMENT.sub("", data.decode(errors="replace")) for path, data in _files(service)
     }
-    for proxy in _PROXIES:
+    if is_forwarded:
+        _check_forwarded(service, texts)
+    for proxy in _PROXIES if is_served else ():
         found = _misled_rule(proxy.rule, None if spec.http.passthrough else proxy.trust, texts)
         if found is None:
             continue
@@ -95,6 +102,31 @@ def check(service: ServiceReading) -> None:
             report = reading.warn if is_kept else reading.refuse
             report(f"services.{service.name}", f"{problem}, as HTTPS is passed through. {remedy}")
         return
+
+
+def _is_forwarded(service: ApplicationService, replicas: int) -> bool:
+    """Return whether a published port is meant to lead to pods on other machines."""
+    return any(
+        port.mode == published_ports.PortMode.INGRESS or replicas > 1
+        for port in service.ports
+        if port.hostPort and not published_ports.reason_to_bind(service, port)
+    )
+
+
+def _check_forwarded(service: ServiceReading, texts: Mapping[str, str]) -> None:
+    """Replicas that already run with their ports have one on each machine, and see the clients."""
+    rules = (_misled_rule(proxy.rule, None, texts) for proxy in _PROXIES)
+    if found := next(filter(None, rules), None):
+        earlier = service.reading.earlier_service(service.name)
+        replicas = service.reading.project.replicas(service.name)
+        is_kept = (
+            _is_forwarded(earlier, replicas) and descriptions.replicas_of(earlier) == replicas > 1
+        )
+        (service.warn if is_kept else service.refuse)(
+            "ports",
+            f"{printable(found)} would see a machine's address instead of each client's, if that"
+            " forwards to a pod on another one. Give the ports `mode: host`",
+        )
 
 
 def _misled_rule(

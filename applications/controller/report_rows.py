@@ -23,6 +23,7 @@ from holdfast.applications.model import (
     names,
     overrides,
     ownership,
+    port_addresses,
     records,
     roles,
     shared_pods,
@@ -146,6 +147,8 @@ def report_of(
         wanted |= set() if request.services else own_claims
         volumes = _volume_rows(sources, deployed, wanted, own_claims)
         report.volumes.extend(_limited(sources.layout, volumes))
+    if wire.REPORT_NODE_PORTS in parts:
+        report.ports.extend(_limited(sources.layout, _port_rows(sources, chosen, pods)))
     if wire.REPORT_RUNS in parts:
         report.runs.extend(_run_rows(entry.message for entry in sources.labelled.get("Job", ())))
     if history := records.history(entry.message for entry in sources.releases):
@@ -230,6 +233,25 @@ def _container_rows(
     published: list[Service] = [entry.message for entry in sources.labelled.get("Service", ())]
     found = containers.containers_in(sources.layout.name, deployed, pods)
     return container_rows.container_rows(deployed, found, container_rows.node_ports(published), now)
+
+
+def _port_rows(
+    sources: ReportSources, chosen: Sequence[DeployedService], pods: Sequence[Pod]
+) -> Iterator[wire.ReportedAddress]:
+    by_label = {names.label_value(each.name): each.name for each in chosen}
+    published = (entry.message for entry in sources.labelled.get("Service", ()))
+    for port in port_addresses.published(published, pods):
+        if port.service in by_label:
+            yield wire.ReportedAddress(
+                service=by_label[port.service],
+                published=port.number,
+                target=port.target,
+                protocol=port.protocol.lower(),
+                reach=port.reach,
+                machines=[each._asdict() for each in port.addresses],
+                problem=port.problem,
+                needs_move=port.needs_move,
+            )
 
 
 def _workload_rows(

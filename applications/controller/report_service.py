@@ -44,7 +44,13 @@ NAME_MAX = 253
 
 _POD = "Pod"
 _PARTS_THAT_READ = {
-    _POD: {wire.REPORT_STATES, wire.REPORT_CONTAINERS, wire.REPORT_PODS, wire.REPORT_MACHINES},
+    _POD: {
+        wire.REPORT_STATES,
+        wire.REPORT_CONTAINERS,
+        wire.REPORT_PODS,
+        wire.REPORT_NODE_PORTS,
+        wire.REPORT_MACHINES,
+    },
     "Service": {wire.REPORT_NODE_PORTS, wire.REPORT_MACHINES},
     "Ingress": {wire.REPORT_HOSTS, wire.REPORT_ROLES, wire.REPORT_MACHINES},
     names.CLAIM: {wire.REPORT_VOLUMES, wire.REPORT_MACHINES},

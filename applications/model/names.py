@@ -19,7 +19,7 @@ ALIAS_LABEL_PREFIX = "alias.compose.holdfast.dev/"
 DIGEST_ANNOTATION = application_labels.DIGEST_ANNOTATION
 PORTS_ANNOTATION = "compose.holdfast.dev/ports"
 """On a Deployment, the TCP ports of `expose` and `ports`, for `holdfast expose`."""
-ONE_OFF_ANNOTATION = "compose.holdfast.dev/one-off"
+ONE_OFF_ANNOTATION = application_labels.ONE_OFF_ANNOTATION
 """On a pod of `run`, the name that the user has given to its container, or ""."""
 ASSETS_ANNOTATION = "compose.holdfast.dev/assets"
 """On the Job that updates assets, it names their volume."""

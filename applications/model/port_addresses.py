@@ -17,6 +17,7 @@ from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.core.v1.core_pb2 import Pod, Service
+    from holdfast.api.rpc.v1.applications_pb2 import ReportedAddress
 
 _NAMED_MAX = 5
 
@@ -119,3 +120,9 @@ def describe(number: int, reach: str, addresses: Sequence[PortAddress]) -> str:
         return "on every machine"
     listed = phrases.join_first([each.describe(number) for each in addresses], _NAMED_MAX)
     return f"at {listed}" if listed else "on the machine of its first pod"
+
+
+def describe_row(port: ReportedAddress) -> str:
+    """Like `describe`, for the row of a report."""
+    machines = [PortAddress(each.node, each.ip) for each in port.machines]
+    return describe(port.published, port.reach, machines)

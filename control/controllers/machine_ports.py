@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from holdfast.api.objects import (
     events,
     external_ips,
+    host_ports,
     machine_ports,
     port_grants,
     readiness,
@@ -91,11 +92,8 @@ class MachinePortController:
         request = entry.message.metadata.annotations.get(MOVE)
         if request is None or (not request and not all(map(claim.is_usable, before))):
             return Decision(requeue_at=requeue_at)
-        refusals = []
-        if request and nodes != [request]:
-            text = f"Its ports were not moved: {claim.obstacle_to_moving(request)}"
-            refusals.append(event_about(_SOURCE, entry, "PortsNotMoved", text, warning=True))
-        return Decision(update_object(entry, _end_request).actions, requeue_at, refusals)
+        refusal = claim.obstacle_to_moving(request) if request else ""
+        return Decision(update_object(entry, partial(_end_request, refusal)).actions, requeue_at)
 
     def _service_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Return the Services that ask for a port of the changed one, which may be among them."""
@@ -112,8 +110,12 @@ class MachinePortController:
         return {key_of(entry): None for found in rivals for entry in found}
 
 
-def _end_request(service: Service) -> None:
-    del service.metadata.annotations[MOVE]
+def _end_request(refusal: str, service: Service) -> None:
+    annotations = service.metadata.annotations
+    del annotations[MOVE]
+    annotations.pop(machine_ports.MOVE_REFUSAL, None)
+    if refusal:
+        annotations[machine_ports.MOVE_REFUSAL] = refusal
 
 
 def _slice_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
@@ -247,9 +249,9 @@ class _PortClaim:
         for address in node.status.addresses:
             canonical = ip_families.canonical_address(address.address)
             for other in self._view.by_index("services", external_ips.INDEX, canonical):
-                is_plain = not machine_ports.is_published(other.message)
-                if is_plain and port in machine_ports.wanted(other.message):
-                    return f"{self._name_of('service', other)}, such as the gateway's"
+                if other.key != self._entry.key and port in machine_ports.wanted(other.message):
+                    is_gateway = host_ports.uses_host_ports(other.message)
+                    return port_grants.GATEWAY if is_gateway else self._name_of("service", other)
         return ""
 
     def _user(self, name: str, port: HostPortKey) -> str:

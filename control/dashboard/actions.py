@@ -91,7 +91,9 @@ async def _drain(viewer: DashboardViewer, fields: JsonFields, send: Send) -> Non
     node = await client.get("nodes", name)
     pods = await drain.pods_to_evict(client, name, options)
     warnings = await drain.gate_warnings(client, [name], options, is_dry_run=fields.flag("dryRun"))
-    for warning in (*warnings, *await drain.capacity_warnings(client, [name], pods)):
+    plan, stranded = await drain.plan(client, [name], pods, options, {})
+    effects = *plan.lines(moves_ports=False), *plan.port_warnings(moves_ports=False)
+    for warning in (*warnings, *stranded, *effects):
         await send({"line": f"Warning: {warning}", "warning": warning})
     if fields.flag("dryRun"):
         for pod in pods:

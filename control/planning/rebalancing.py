@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import owners, readiness
+from holdfast.api.objects import lone_pods, owners, readiness
 from holdfast.api.objects.labels import LEAVING
 from holdfast.api.rpc.v1 import planning_pb2 as wire
-from holdfast.control.controllers import tainteviction
+from holdfast.control.controllers import file_handovers, tainteviction
 from holdfast.control.planning import moves
 from holdfast.control.planning.trials import copy_table
 from holdfast.control.scheduler.placement import PlacementView
@@ -100,6 +100,9 @@ def _is_safe_to_move(cache: Cache, key: PodKey) -> bool:
     owner = owners.controller_of(pod.metadata)
     replica_set = None if owner is None else cache.get(SETS, key[0], owner.name)
     if replica_set is None or replica_set.message.metadata.uid != entry.owner:
+        return False
+    deployment = file_handovers.deployment_of(cache, replica_set.message)
+    if deployment is not None and lone_pods.runs_alone(deployment.message, pod):
         return False
     wanted, status = replica_set.message.spec.replicas, replica_set.message.status
     return bool(wanted == status.replicas == status.availableReplicas)

@@ -13,6 +13,7 @@ from holdfast.api.objects import (
     external_ips,
     host_ports,
     load_balancer_pool,
+    machine_ports,
     port_grants,
     readiness,
 )
@@ -67,6 +68,11 @@ def everyone(view: RegistryView, *, but: str) -> PortOwners:
         for service in view.by_index("services", external_ips.INDEX, address):
             if (namespace := service.key.namespace) != but:
                 yield f'a Service of the namespace "{namespace}"', ports_of(service.message)
+    for service in view.by_index("services", machine_ports.INDEX, machine_ports.ANY):
+        home = view.get("namespaces", "", namespace := service.key.namespace)
+        # A confined namespace gets only the ports of its grants, whatever its Services ask for.
+        if namespace != but and home and not NamespacePolicy.of(home.message).is_confined:
+            yield f'a Service of the namespace "{namespace}"', ports_of(service.message)
     for namespace, spec in _pod_specs(view):
         if namespace != but and (used := port_grants.used_by(spec)):
             yield f'a workload of the namespace "{namespace}"', used

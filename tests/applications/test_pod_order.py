@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.api.objects import readiness, rollouts
+from holdfast.api.objects import lone_pods, readiness, rollouts
 from holdfast.applications.commands.releases.release_text import plan_lines
 from tests.applications.observed import ObservedShop
 from tests.applications.watched import DATA, service, site
@@ -167,3 +167,19 @@ async def test_the_further_processes_of_a_site_stop_first():
     assert [pod.spec.containers[0].name for pod in filter(readiness.pod_active, shop.pods())] == [
         "shop"
     ]
+
+
+@pytest.mark.parametrize(("ports", "count"), [("", 1), ("80", 2)])
+async def test_a_deleted_pod_without_a_port_ends_before_its_replacement_starts(ports, count):
+    shop = await ObservedShop.create()
+    await shop.release("app:1", {})
+    await shop.listen(ports)
+    deployment, old = shop.world.get("deployments.apps", "app"), shop.pod
+    assert lone_pods.runs_alone(deployment, old) == (not ports)
+    shop.world.slow_pods.add(old.metadata.name)
+    await shop.world.delete("pods", old.metadata.name)
+    await shop.world.wait(5)
+    assert len(shop.pods()) == count
+    shop.world.slow_pods.clear()
+    await shop.world.wait(1)
+    assert shop.pod.metadata.name != old.metadata.name

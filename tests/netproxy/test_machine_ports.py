@@ -10,9 +10,11 @@ from holdfast.api.objects import machine_ports
 from holdfast.api.objects.port_grants import HostPortKey
 from holdfast.netproxy.cluster_state import ENDPOINT_SLICES, SERVICES, ProxyState
 from holdfast.netproxy.dns.zone import DnsZone
-from holdfast.netproxy.forwarding import ConnectionHold, ServicePort
+from holdfast.netproxy.forwarding import ConnectionHold, Forwarding, ServicePort
 from holdfast.netproxy.port_sockets import PortSockets
 from tests.netproxy.builders import SITE, being_replaced, endpoints, of_application, service
+from tests.netproxy.iptables.examples import NODE, OUTSIDE, applied, trace_packet
+from tests.support.packet_trace import Packet
 
 PODS = {"n1": "10.244.1.2", "n2": "10.244.2.2"}
 
@@ -68,6 +70,13 @@ def test_a_pod_that_does_not_serve_yet_gets_no_connection_beside_one_that_does()
     assert port_of(state).targets == (("10.244.1.2", 8080),)
     state.put(ENDPOINT_SLICES, being_replaced(endpoints("web", PODS["n1"])))
     assert (port_of(state).hold, port_of(state).targets) == (ConnectionHold.HOLDING, ())
+
+
+@pytest.mark.parametrize(("pod", "is_masqueraded"), [("n1", False), ("n2", True)])
+async def test_the_rules_lead_an_outside_client_to_the_pod(pod, is_masqueraded):
+    rules = await applied(Forwarding(SITE, state_on("n1", ["n1"], [pod]).ports))
+    (outcome,) = trace_packet(rules, Packet(OUTSIDE, NODE[0], "tcp", 80))
+    assert (outcome.destination, outcome.masqueraded) == ((PODS[pod], 8080), is_masqueraded)
 
 
 def test_a_busy_port_is_not_forwarded_until_it_is_free():

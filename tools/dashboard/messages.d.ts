@@ -245,6 +245,7 @@ interface ApplicationReply {
   maintenance: { host: string; service: string; isOn: boolean; allowed: string[] }[];
   mainServices: string[];
   hosts: ApplicationHost[];
+  ports: { service: string; port: string; where: string; problem: string; needsMove: boolean }[];
   directions: string[];
   volumes: { name: string; size: string; phase: string; services: string[] }[];
   runs: { job: string; command: string; status: string; created: number }[];

@@ -5,7 +5,7 @@ The module prints nothing, so any client of the API can use it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from holdfast.api.bulk.object_watch import follow_created
@@ -13,12 +13,15 @@ from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.volumes import moves
 from holdfast.api.objects import readiness
 from holdfast.api.objects.storage import claims, directories
+from holdfast.api.rpc.v1.move_forecasts_pb2 import MoveForecast, MoveForecastRequest, PlannedMove
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove, VolumeMoveSpec
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.core.v1 import core_pb2 as core
 
+SERVICE = "holdfast.api.rpc.v1.VolumeMoves"
+FORECAST_MAX = 5000
 TTL_S = 3600
 """How long the moves that `start` creates are kept after they have finished."""
 
@@ -57,6 +60,22 @@ def _require_success(move: VolumeMove) -> VolumeMove:
         message = f'claim "{move.spec.claimName}" was not moved: {move.status.message}'
         raise ApiError(Reason.BAD_REQUEST, message)
     return move
+
+
+async def forecast(
+    client: Client,
+    nodes: Sequence[str],
+    wanted: Iterable[tuple[str, str]],
+    *,
+    only_applications: bool,
+    force: bool,
+) -> list[PlannedMove]:
+    """Return where some claims would go if they left these nodes. Raises ApiError."""
+    request = MoveForecastRequest(
+        nodes=nodes, claims=map("/".join, wanted), only_applications=only_applications, force=force
+    )
+    reply = await client.unary(f"/{SERVICE}/Forecast", request, MoveForecast.FromString)
+    return [*reply.moves]
 
 
 async def claims_to_move(

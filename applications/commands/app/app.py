@@ -33,6 +33,10 @@ SUBCOMMANDS: CommandTable = {
         "maintenance",
         "Answer visitors with a maintenance page, while the services keep running.",
     ),
+    "move-ports": (
+        "ports:move_ports",
+        "Move the published ports of SERVICE to another machine, which changes their address.",
+    ),
     "promote": (
         "promote:promote",
         "Release the very images that run in one environment in another, without a build.",

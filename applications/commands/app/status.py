@@ -15,6 +15,7 @@ from holdfast.api.values.names import HUB, STORED_IMAGES
 from holdfast.applications.commands.app import machines, maintenance, releases
 from holdfast.applications.commands.app.selection import with_application
 from holdfast.applications.commands.projects import completers
+from holdfast.applications.commands.releases import port_text
 from holdfast.applications.model import losses, records
 from holdfast.applications.operations import operations, status
 from holdfast.cli.output import reports
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 _PARTS = (
     wire.REPORT_STATES,
     wire.REPORT_HOSTS,
+    wire.REPORT_NODE_PORTS,
     wire.REPORT_VOLUMES,
     wire.REPORT_RELEASES,
     wire.REPORT_MACHINES,
@@ -79,6 +81,7 @@ def _heading(
         subject = f"release {release.status.number} ({release.status.phase})"
         yield f"{subject}, {age} ago by {author}: {release.spec.message or release.spec.summary}"
     yield from dict.fromkeys(map(maintenance.describe, report.hosts))
+    yield from port_text.lines(report.ports, application.flags)
 
 
 def _service_row(service: ReportedService, now: float) -> list[str]:
@@ -160,6 +163,7 @@ def _to_json(
             }
             for each in report.hosts
         ],
+        "ports": [*map(port_text.to_json, report.ports)],
         "services": [
             {
                 "name": each.name,

@@ -208,7 +208,23 @@ async def _see_through(
     # It may have failed during that wait.
     if not records.is_finished(follower.release) and not await follower.follow(goal):
         return (), follower.error
+    if spec.HasField("description"):
+        await _print_ports(application, follower.requested)
     return check.urls, _print_result(follower, shortcoming)
+
+
+async def _print_ports(application: ApplicationClient, release: ApplicationRelease) -> None:
+    """Say where the ports are. The last lines of standard output are left to the URLs."""
+    services = release.status.spec.services or release.spec.description.services
+    if not any(port.hostPort or port.nodePort for each in services for port in each.ports):
+        return
+    from holdfast.api.rpc.v1.applications_pb2 import REPORT_NODE_PORTS
+    from holdfast.applications.commands.releases import port_text
+    from holdfast.applications.operations import status
+
+    report = await status.report(application, REPORT_NODE_PORTS, omit_forbidden=True)
+    for line in port_text.lines(report.ports, application.flags):
+        click.echo(escapes.printable(line), err=True)
 
 
 async def _is_past(application: ApplicationClient, follower: ReleaseFollower) -> bool:

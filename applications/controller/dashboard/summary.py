@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.api.errors import Reason, tolerating
 from holdfast.api.rpc.v1 import applications_pb2 as wire
 from holdfast.applications.controller.dashboard import requests
-from holdfast.applications.model import descriptions, layouts, records
+from holdfast.applications.model import descriptions, layouts, port_addresses, records
 from holdfast.applications.model.records import ReleasePhase, StepPurpose
 from holdfast.applications.operations import operations
 from holdfast.applications.operations.status import report as report_on
@@ -31,7 +31,13 @@ HOSTS_MAX = 100
 RELEASES_MAX = 20
 TEXT_MAX = 700
 """The most characters of a release's description, commit or failure."""
-_PARTS = wire.REPORT_ROLES, wire.REPORT_HOSTS, wire.REPORT_VOLUMES, wire.REPORT_RUNS
+_PARTS = (
+    wire.REPORT_ROLES,
+    wire.REPORT_HOSTS,
+    wire.REPORT_VOLUMES,
+    wire.REPORT_RUNS,
+    wire.REPORT_NODE_PORTS,
+)
 _STEPS: dict[str, str] = {
     StepPurpose.PREPARE: "preparing the volumes and the services that the release command needs",
     StepPurpose.BACKUP: "backing up the namespace",
@@ -50,7 +56,7 @@ _PHASES: dict[str, str] = {
 
 
 async def send_summary(viewer: DashboardViewer, fields: JsonFields, send: Send) -> None:
-    """Send the services' roles, and the hosts, volumes and one-off runs. Raises ApiError."""
+    """Send the services' roles, and the addresses, volumes and runs. Raises ApiError."""
     application = await requests.application_in(viewer, fields)
     report = await report_on(application, *_PARTS, omit_forbidden=True)
     requests.check_size(application, report.object_count, report.object_bytes)
@@ -89,6 +95,16 @@ def _summarize(report: wire.ApplicationReport) -> dict[str, Any]:
         ],
         "mainServices": sorted(each.name for each in report.workloads if each.is_main),
         "hosts": [*islice(hosts, HOSTS_MAX)],
+        "ports": [
+            {
+                "service": each.service,
+                "port": f"{each.published}/{each.protocol}",
+                "where": port_addresses.describe_row(each),
+                "problem": each.problem,
+                "needsMove": each.needs_move,
+            }
+            for each in report.ports[:HOSTS_MAX]
+        ],
         "maintenance": [
             {
                 "host": each.host,

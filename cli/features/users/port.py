@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.api.errors import ApiError, Reason, tolerating
-from holdfast.api.objects import port_grants, readiness
+from holdfast.api.objects import machine_ports, port_grants, readiness
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
 from holdfast.cli import confirmation, session
 from holdfast.cli.output import reports
@@ -69,9 +69,10 @@ def grant(target: ClusterTarget, ports: frozenset[HostPortKey]) -> None:
 @confirmation.yes_flag
 @session.flags
 def revoke(target: ClusterTarget, ports: frozenset[HostPortKey], *, yes: bool) -> None:
-    """Take each PORT away from the namespace of -n, and delete the pods that publish it.
+    """Take each PORT away from the namespace of -n, which closes it.
 
-    Their workloads get no new pods until the port is removed from them, or granted again.
+    The pods that bind it themselves are deleted. Their workloads get no new pods until the port is
+    removed from them, or granted again.
     """
     name = _named_namespace(target)
 
@@ -81,14 +82,28 @@ def revoke(target: ClusterTarget, ports: frozenset[HostPortKey], *, yes: bool) -
         pods = filter(readiness.pod_active, (await client.list("pods", name)).objects)
         return [pod.metadata.name for pod in pods if ports & port_grants.used_by(pod.spec)]
 
+    async def closed(client: Client, namespace: Namespace) -> list[str]:
+        if not NamespacePolicy.of(namespace).is_confined:
+            return []
+        services = (await client.list("services", name)).objects
+        published = filter(machine_ports.is_published, services)
+        return [f"service/{s.metadata.name}" for s in published if ports & machine_ports.wanted(s)]
+
     async def work(client: Client) -> None:
         namespace = await client.get("namespaces", name)
         granted, pods = port_grants.granted(namespace), await publishers(client, namespace)
         if (missing := ports - granted) and not pods:  # An interrupted run leaves the pods.
             message = f'the namespace "{name}" has no grant for {_text(missing)}'
             raise ApiError(Reason.NOT_FOUND, f"{message}: see `holdfast port list`")
-        if pods:
-            action = f"delete the pods that publish it: {phrases.join_first(pods, _NAMED_MAX)}"
+        actions = {
+            "delete the pods that publish it": pods,
+            "close it for": await closed(client, namespace),
+        }
+        if any(actions.values()):
+            named = (
+                (verb, phrases.join_first(names, _NAMED_MAX)) for verb, names in actions.items()
+            )
+            action = ", and ".join(f"{verb}: {listed}" for verb, listed in named if listed)
             confirmation.confirm(f"Revoke {_text(ports)}, and {action}?", yes=yes, action=action)
         await _store(client, namespace, granted - ports)
         for pod in await publishers(client, namespace):

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import contextlib
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from holdfast.api.errors import ApiError
+from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.objects.storage import claims
-from holdfast.cli import session
 from holdfast.cli.commands.drain import NodeDrainer
 from holdfast.cli.extensions import ExtensibleCommand
 from holdfast.cli.session import ClusterTarget
+from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
     from holdfast.api.client import Client
-    from holdfast.api.core.v1.core_pb2 import Node, Pod
+    from holdfast.api.core.v1.core_pb2 import Pod
+    from holdfast.api.rpc.v1.move_forecasts_pb2 import PlannedMove
 
 _NAMED_CLAIMS_MAX = 5
 
@@ -27,80 +27,88 @@ def register(command: ExtensibleCommand) -> None:
         click.Option(
             ["--move-volumes"],
             is_flag=True,
-            help="First move the node's built-in volumes to other nodes, so that their "
-            "pods can run there.",
+            help="Move all of the node's built-in volumes, and not only those of applications.",
         ),
-        after="disable_eviction",
+        after="no_move",
     )
     command.variants.append(_drain)
 
 
 def _drain(target: ClusterTarget, opts: dict[str, Any]) -> bool:
-    drainer = _MovingDrainer(opts) if opts["move_volumes"] else _WarningDrainer(opts)
-    drainer.run(target, opts["names"])
+    if opts["move_volumes"] and opts["no_move"]:
+        raise click.UsageError("--move-volumes and --no-move cannot be used together")
+    _VolumeDrainer(opts).run(target, opts["names"])
     return True
 
 
-class _WarningDrainer(NodeDrainer):
-    """Names the claims that would keep the replacements of the pods from running elsewhere."""
+class _VolumeDrainer(NodeDrainer):
+    """Moves the claims one group after the other, and stops at the first that fails."""
 
-    async def warn(self, client: Client, by_node: dict[str, list[Pod]]) -> None:
-        await super().warn(client, by_node)
-        for node, pods in by_node.items():
-            if not any(name for pod in pods for name in claims.used_by(pod)):
-                continue
-            with contextlib.suppress(ApiError):  # A drain needs no permission to list volumes.
-                if stranded := await _claims_on(client, node, pods, unused=False):
-                    names = ", ".join(map("/".join, stranded[:_NAMED_CLAIMS_MAX]))
-                    more = ", ..." if len(stranded) > _NAMED_CLAIMS_MAX else ""
-                    session.warn(
-                        f"the data of these claims stays on node/{node}: {names}{more}. To take "
-                        "it to other nodes, add --move-volumes"
+    def __init__(self, opts: dict[str, Any]) -> None:
+        super().__init__(opts)
+        self._moves_all: bool = opts["move_volumes"]
+        self.moves = self.moves or self._moves_all
+        self._planned: list[PlannedMove] = []
+        self._staying: dict[str, list[tuple[str, str]]] = {}
+
+    async def plan_volumes(
+        self, client: Client, by_node: dict[str, list[Pod]]
+    ) -> dict[tuple[str, str], str]:
+        from holdfast.api.features.volumes import volume_moves
+
+        found: dict[str, list[tuple[str, str]]] = {}
+        with_unused = self.moves and not self.options.pod_selector
+        # Without --move-volumes, a drain needs no permission to list volumes.
+        with tolerating(*() if self._moves_all else (Reason.FORBIDDEN,)):
+            for node, pods in by_node.items():
+                if with_unused or any(claims.used_by(pod) for pod in pods):
+                    found[node] = await volume_moves.claims_to_move(
+                        client, node, pods, include_unused=with_unused
                     )
+        if self.moves and (wanted := [key for keys in found.values() for key in keys]):
+            forecast = await volume_moves.forecast(
+                client, [*by_node], wanted, only_applications=not self._moves_all, force=self._force
+            )
+            self._refuse_obstacles(forecast)
+            self._planned = [each for each in forecast if each.target]
+        targets = {(e.namespace, name): e.target for e in self._planned for name in e.claims}
+        for node, pods in by_node.items():
+            used = {(pod.metadata.namespace, name) for pod in pods for name in claims.used_by(pod)}
+            self._staying[node] = sorted(used.intersection(found.get(node, ())) - targets.keys())
+        return targets
 
+    @property
+    def _force(self) -> bool:
+        """Without a selector, each pod of the node has already been found to be evictable."""
+        return self.options.force or not self.options.pod_selector
 
-class _MovingDrainer(NodeDrainer):
-    """Moves the claims one after the other, and stops at the first that fails."""
+    def _refuse_obstacles(self, forecast: list[PlannedMove]) -> None:
+        """The data of a service that may run nowhere else stays, unless all volumes must move."""
+        blocked = [e for e in forecast if e.obstacle and (self._moves_all or not e.is_tied)]
+        texts = [f"claim {e.namespace}/{e.claims[0]} cannot move: {e.obstacle}" for e in blocked]
+        if texts:
+            advice = "To leave the data where it is, with its services down, use --no-move"
+            listed = "; ".join(phrases.list_first(texts, _NAMED_CLAIMS_MAX))
+            raise ApiError(Reason.CONFLICT, f"nothing was changed: {listed}. {advice}")
 
-    async def drain_all(self, client: Client, nodes: list[Node]) -> None:
-        from holdfast.api import drain
+    def volume_warnings(self) -> list[str]:
+        texts = []
+        for node, keys in self._staying.items():
+            listed = phrases.join_first([*map("/".join, keys)], _NAMED_CLAIMS_MAX)
+            advice = "" if self._moves_all else ". To take it to other nodes, add --move-volumes"
+            texts += [f"the data of these claims stays on node/{node}: {listed}{advice}"] * bool(
+                keys
+            )
+        return texts
 
-        if len(nodes) > 1:  # No volume may move to a node that is drained next.
-            for node in nodes:
-                await drain.set_unschedulable(client, node, True)
-        await super().drain_all(client, nodes)
-
-    async def evict(self, client: Client, node: str, pods: list[Pod]) -> None:
-        from holdfast.api import drain
+    async def move_volumes(self, client: Client, node: str) -> None:
         from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMoveSpec
         from holdfast.cli.features.volumes.volume import move_and_report
 
-        moved: set[tuple[str, str]] = set()
-        to_move = await _claims_on(client, node, pods, unused=not self.options.pod_selector)
-        for namespace, claim in to_move:
-            if (namespace, claim) not in moved:
-                click.echo(f"moving claim {namespace}/{claim}")
-                spec = VolumeMoveSpec(claimName=claim, force=self.options.force or None)
-                move = await move_and_report(client, namespace, spec)
-                moved.update((namespace, volume.claimName) for volume in move.status.volumes)
-        await super().evict(client, node, await drain.pods_to_evict(client, node, self.options))
-
-    async def preview(self, client: Client, by_node: dict[str, list[Pod]]) -> None:
-        moved: set[tuple[str, str]] = set()
-        for node, pods in by_node.items():
-            moved.update(await _claims_on(client, node, pods, unused=not self.options.pod_selector))
-        for namespace, claim in sorted(moved):
-            click.echo(f"moving claim {namespace}/{claim} (server dry run)")
-
-        def stays(pod: Pod) -> bool:
-            return moved.isdisjoint((pod.metadata.namespace, name) for name in claims.used_by(pod))
-
-        await self.warn(client, {node: [*filter(stays, pods)] for node, pods in by_node.items()})
-
-
-async def _claims_on(
-    client: Client, node: str, pods: list[Pod], *, unused: bool
-) -> list[tuple[str, str]]:
-    from holdfast.api.features.volumes import volume_moves
-
-    return await volume_moves.claims_to_move(client, node, pods, include_unused=unused)
+        for planned in (each for each in self._planned if each.source == node):
+            click.echo(f"moving claim {planned.namespace}/{planned.claims[0]}")
+            spec = VolumeMoveSpec(
+                claimName=planned.claims[0], targetNode=planned.target, force=self._force or None
+            )
+            await move_and_report(client, planned.namespace, spec)
+            self.has_changed = True

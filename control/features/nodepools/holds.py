@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from holdfast.api.objects import eviction, owners, readiness
+from holdfast.api.objects import eviction, lone_pods, machine_ports, owners, readiness
 from holdfast.api.objects.pods import mirrors, scratch
 from holdfast.api.objects.surge import should_replace_first
 from holdfast.control.cache.indexes import NODE, OWNER
@@ -41,6 +41,14 @@ def pinned_pod(pods: list[Pod]) -> str:
     for pod in pods:
         if reason := _pin(pod):
             return f"the pod {pod.metadata.namespace}/{pod.metadata.name} {reason}"
+    return ""
+
+
+def published_port(view: ClusterView, node: str) -> str:
+    """Return which Service has its address on a node, or ""."""
+    for entry in view.by_index("services", machine_ports.INDEX, machine_ports.ANY):
+        if node in machine_ports.lasting_nodes(entry.message):
+            return f"the Service {entry.key.namespace}/{entry.key.name} is published on its address"
     return ""
 
 
@@ -98,7 +106,7 @@ def _can_surge(view: ClusterView, pod: Pod) -> bool:
     entry = view.get("deployments.apps", pod.metadata.namespace, top.name)
     if entry is None or top.kind.resource != entry.key.resource:
         return False
-    return should_replace_first(
+    return not lone_pods.runs_alone(entry.message, pod) and should_replace_first(
         entry.message, [pod] * (entry.message.status.readyReplicas or 1), ()
     )
 

@@ -109,7 +109,8 @@ class ScaleDownPlanner:
             return holds.INHERITED
         if meta.labels.get(GATEWAY_NODE_LABEL) == "true":
             return "it runs a gateway"
-        return self._facts.data.reason(meta.name) or self._hold or holds.pinned_pod(pods)
+        reason = self._facts.data.reason(meta.name) or self._hold or holds.pinned_pod(pods)
+        return reason or holds.published_port(self._cluster, meta.name)
 
     def _need(self, staying: PoolInventory, node: Node, pods: list[Pod]) -> str:
         """Return why a machine is not idle."""

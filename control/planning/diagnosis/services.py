@@ -20,7 +20,6 @@ from holdfast.api.objects import (
     machine_ports,
     readiness,
 )
-from holdfast.api.objects.application_labels import SERVICE_LABEL
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.machine_ports import PortReason
 from holdfast.api.objects.references import SIMILAR_MIN, format_labels, selects, similarity
@@ -360,11 +359,8 @@ def _machine_ports(context: DiagnosisContext, service: core.Service, diagnosis: 
         blocks=False,
     )
     if state.reason != PortReason.UNAVAILABLE:
-        meta, text = service.metadata, "give the ports another address, which their clients need"
-        command = f"holdfast annotate service/{meta.name} -n {meta.namespace} {machine_ports.MOVE}="
-        if (project := meta.labels.get(COMPOSE_PROJECT)) and SERVICE_LABEL in meta.labels:
-            flags = f"-a {project} -n {meta.namespace}"
-            command = f"holdfast app move-ports {meta.labels[SERVICE_LABEL]} {flags}"
+        text = "move the ports to another machine, and give their clients its address"
+        command = machine_ports.move_command(service)
         diagnosis.propose(state.reason, RecoveryStep(text, (command,)))
 
 

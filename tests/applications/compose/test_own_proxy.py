@@ -1,11 +1,14 @@
 """A served proxy of the project's own: its HTTPS, its challenges and its rules for addresses."""
 
+import contextlib
+
 import pytest
 
 from holdfast.api import codec
 from holdfast.api.errors import ApiError
 from holdfast.api.features.gateway import gateway
 from holdfast.api.objects.first_request import FIRST_REQUEST
+from holdfast.applications.compose.description import DescribeOptions
 from holdfast.control.planning.diagnosis import services as service_rule
 from holdfast.control.planning.diagnosis.context import DiagnosisContext
 from tests.applications.compose import compiling
@@ -90,6 +93,20 @@ def test_a_rule_must_not_take_the_gateway_for_the_visitor(tmp_path, text, remedy
             proxy(tmp_path, volumes=volumes)
     else:
         assert not proxy(tmp_path, volumes=volumes).warnings
+
+
+@pytest.mark.parametrize(
+    ("mode", "replicas", "is_refused"),
+    [({}, 1, False), ({}, 2, True), ({"mode": "ingress"}, 1, True), ({"mode": "host"}, 2, False)],
+)
+def test_a_rule_must_not_take_a_forwarding_machine_for_the_client(
+    tmp_path, mode, replicas, is_refused
+):
+    (tmp_path / "site.conf").write_text(PRIVATE)
+    web = {"ports": [{"target": 80, "published": 8080} | mode], "deploy": {"replicas": replicas}}
+    directory = compiling.write(tmp_path, {"web": web | {"volumes": ["./site.conf:/a.conf:ro"]}})
+    with pytest.raises(ApiError, match="mode: host") if is_refused else contextlib.nullcontext():
+        assert compiling.project(directory, DescribeOptions(rolls_back=True)).objects
 
 
 def test_a_rule_is_found_in_what_the_dockerfile_copies(tmp_path):

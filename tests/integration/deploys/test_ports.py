@@ -138,7 +138,7 @@ def test_two_teams_and_one_port(machines, tmp_path):
     assert "`holdfast port grant 222 -n blog`" in blog.refused("deploy")
     assert 'belongs to the namespace "shop"' in lab.refused("port", "grant", "222", "-n=blog")
 
-    assert "deleted" in lab.holdfast("port", "revoke", "222", "-n=shop", "--yes")
+    assert "no longer has" in lab.holdfast("port", "revoke", "222", "-n=shop", "--yes")
     expect("", outside, 222)
     lab.holdfast("port", "grant", "222", "-n=blog")
     blog.holdfast("deploy")

@@ -70,7 +70,7 @@ export function DrainDialog({ target, onClose }) {
       ${
         dryRun
           ? html`
-        <p>This cordons the node <strong>${target.name}</strong> and evicts its pods, within their disruption budgets. Pods of DaemonSets stay.</p>
+        <p>This cordons the node <strong>${target.name}</strong> and evicts its pods, within their disruption budgets. Pods of DaemonSets, volumes and published ports stay.</p>
         <${Consequences} ...${progress} command=${["holdfast drain", target.name, "--move-volumes --ignore-daemonsets", ...flags].join(" ")} />
         <div class="choices">
           ${OPTIONS.map(

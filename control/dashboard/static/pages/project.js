@@ -185,6 +185,7 @@ function Overview({ services, children, ...parts }) {
     ${examined && html`<${DiagnosisCard} target=${{ ...examined, namespace }} />`}
     <div class="columns">
       ${summary.hosts.length > 0 && html`<${Hosts} ...${parts} />`}
+      ${summary.ports.length > 0 && html`<${Ports} ...${parts} />`}
       ${hasData && html`<${Volumes} ...${parts} />`}
     </div>
     <${Services} ...${parts} services=${services} />
@@ -250,6 +251,27 @@ function Hosts({ target: { namespace }, summary: { hosts, directions, maintenanc
     <${Card} title="Addresses" flush aside=${aside}>
       <ul class="parts">${hosts.map(row)}</ul>
       ${directions.map((text) => html`<p class="card-note wrapped">${text}</p>`)}
+    <//>
+  `;
+}
+
+/** @param {PartProps} props */
+function Ports({ target, summary: { ports } }) {
+  const stuck = new Set(ports.filter(({ needsMove }) => needsMove).map(({ service }) => service));
+  const commands = [...stuck].map((name) => `holdfast app move-ports ${name} ${flagsOf(target)}`);
+  /** @param {ApplicationReply["ports"][number]} item */
+  const row = ({ service, port, where, problem }) => html`
+    <li key="${service}/${port}" class="row">
+      <span class="two-lines">
+        <span class="wrapped">${port} ${where}</span>
+        <span class="muted wrapped">Leads to ${service}${problem && `, but ${problem}`}</span>
+      </span>
+    </li>
+  `;
+  return html`
+    <${Card} title="Published ports" flush>
+      <ul class="parts">${ports.map(row)}</ul>
+      ${commands.map((text) => html`<div class="card-note"><${Snippet} text=${text} /></div>`)}
     <//>
   `;
 }

@@ -47,7 +47,7 @@ async def choose(cache: Cache, table: NodeTable, rng: np.random.Generator, move:
     pods = [pod for pod in group.pods if readiness.pod_active(pod)] or group.pods
     pods = [file_handovers.untied(cache, pod) for pod in pods]
     # Without a pod, the best node is the one that an unconstrained pod would get.
-    pending = [_replacement(view, pod, group) for pod in pods or [core.Pod()]]
+    pending = [replacement_of(view, pod, group) for pod in pods or [core.Pod()]]
     if not wanted:
         placement = place(view, pending[:1], rng)
         for _, failure in placement.failures:
@@ -60,7 +60,7 @@ async def choose(cache: Cache, table: NodeTable, rng: np.random.Generator, move:
         return wanted
     for pod in pending:
         if place_on(view, pod, wanted, rng) is None:
-            reasons = _reasons(view, pod, wanted, rng)
+            reasons = reasons_on(view, pod, wanted, rng)
             raise UnmovableError(f'pod "{pod.key[1]}" cannot run on node "{wanted}": {reasons}')
     return wanted
 
@@ -94,7 +94,7 @@ async def _view_without_group(
     return view
 
 
-def _replacement(view: PlacementView, original: core.Pod, group: MoveGroup) -> PendingPod:
+def replacement_of(view: PlacementView, original: core.Pod, group: MoveGroup) -> PendingPod:
     """Return a pod's replacement, without the volumes that move or that are created anew."""
     pod = core.Pod(metadata=original.metadata, spec=original.spec)
     pod.spec.ClearField("nodeName")
@@ -107,7 +107,8 @@ def _replacement(view: PlacementView, original: core.Pod, group: MoveGroup) -> P
     return view.with_traits(PendingPod(key, "", view.shapes.of(pod, ""), traits_of(pod)))
 
 
-def _reasons(view: PlacementView, pod: PendingPod, node: str, rng: np.random.Generator) -> str:
+def reasons_on(view: PlacementView, pod: PendingPod, node: str, rng: np.random.Generator) -> str:
+    """Return why a pod does not fit on a node."""
     ranking, slot = view.rankings.of(pod.shape, rng), view.table.slots.get(node)
     rejections = ranking.rejections(pod.shape.traits)
     reasons = [reason for reason, slots in rejections.items() if slot in slots]
