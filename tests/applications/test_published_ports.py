@@ -9,10 +9,12 @@ import pytest
 
 from holdfast.api.core.v1.core_pb2 import Pod
 from holdfast.api.identity import for_node
-from holdfast.api.objects import machine_ports, port_grants, readiness, taints
+from holdfast.api.objects import connection_holds, machine_ports, port_grants, readiness, taints
 from holdfast.api.objects.node_network import REPORT, NetworkReport
 from holdfast.applications.commands.releases.release_text import plan_lines
 from holdfast.applications.model import port_addresses
+from holdfast.control.cache.indexes import SERVICE
+from holdfast.control.controllers.endpointslice.controller import RESOURCE as SLICES
 from holdfast.control.controllers.endpointslice.controller import EndpointSliceController
 from holdfast.control.controllers.machine_ports import MachinePortController
 from holdfast.control.controllers.port_homes import PortHomeController
@@ -178,6 +180,15 @@ async def test_the_host_ports_of_earlier_pods_keep_their_machines(replicas, orde
         assert (shop.machines, shop.pod_nodes, shop.ports[0].reach) == (homes, [*homes], reach)
     await shop.release("app:3", deploy=deploy, unwatched=True)
     assert (shop.machines, shop.ports[0].reach) == (homes, "WithPods")
+
+
+async def test_connections_wait_from_the_release_that_ends_the_host_port():
+    shop, deploy = await PublishingShop.create(), {"update_config": {"order": "stop-first"}}
+    await shop.release("app:1", deploy=deploy, unwatched=True)
+    shop.world.slow_pods.add(shop.pods("web")[0].metadata.name)
+    await shop.deploy({"web": service("app:2", ports=["8080:80"], deploy=deploy)})
+    slices = shop.world.cache.by_index(SLICES, SERVICE, "default/web-host-ports")
+    assert connection_holds.since_ms(each.message for each in slices)
 
 
 async def test_a_renamed_service_takes_over_the_address():

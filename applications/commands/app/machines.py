@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import sys
 import textwrap
 from typing import TYPE_CHECKING
 
@@ -23,7 +24,7 @@ def print_losses(report: ApplicationReport, now: float) -> None:
     lines = losses.lines(report, now)
     column = max(len(names) for names, _ in lines)
     width = shutil.get_terminal_size().columns - column - 4
-    is_wrapped = click.get_text_stream("stdout").isatty() and width >= _TEXT_COLUMNS_MIN
+    is_wrapped = sys.stdout.isatty() and width >= _TEXT_COLUMNS_MIN
     click.echo("If a machine is lost:")
     for names, text in lines:
         parts = textwrap.wrap(text, width, break_on_hyphens=False) if is_wrapped else [text]

@@ -118,6 +118,8 @@ class EndpointSliceController:
         planned, held_ms = slices.plan(wanted, existing), 0
         if connection_holds.applies_to(service) and not _ready_pods(wanted.values()):
             lost = _ready_pods(each.endpoints for each in existing)
+            if not existing:  # A release may create a Service just as it stops the old pod.
+                lost = {row.pod for rows in wanted.values() for row in rows.values() if row.serving}
             marked_ms = connection_holds.since_ms(each.message for each in managed.values())
             held_ms = _held_since_ms(view, service, lost, marked_ms, now)
         actions = [
