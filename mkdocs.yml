@@ -38,6 +38,7 @@ nav:
       - guides/application-data.md
       - guides/images.md
       - guides/storage.md
+      - guides/more-machines.md
       - guides/replicated-volumes.md
       - guides/gateway.md
       - guides/certificates.md

@@ -52,7 +52,15 @@ FEATURES = (
 )
 """The features, in the order in which they register."""
 DEPENDENCIES = {
-    "applications": ("backups", "gateway", "images", "log_search", "operations", "rollouts"),
+    "applications": (
+        "backups",
+        "gateway",
+        "images",
+        "log_search",
+        "operations",
+        "rollouts",
+        "volumes",
+    ),
     "backups": ("alerts", "federation", "gateway", "images", "network", "operations", "volumes"),
     "builtin_objects": ("backups", "federation", "volumes"),
     "configuration": ("applications", "rollouts"),

@@ -18,18 +18,16 @@ from holdfast.api.objects import application_helpers, node_files
 from holdfast.api.objects.pods.volume_fills import VolumeFill
 from holdfast.api.objects.pods.volume_options import VolumeOptions
 from holdfast.api.objects.slots import claim_name
-from holdfast.api.objects.storage import colocation, size_limits
+from holdfast.api.objects.storage import colocation, replicated, size_limits
 from holdfast.api.values import quantity
 from holdfast.applications.compiler import fill_scripts
 from holdfast.applications.model import descriptions, names, placement, slots
-from holdfast.applications.model.descriptions import CLAIM_SIZE
+from holdfast.applications.model.descriptions import CLAIM_SIZE, POOLED_SIZE
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationVolume, ServiceMount
     from holdfast.applications.compiler.context import Compilation, PodDraft
 
-SHARED_SIZE = "10Gi"
-"""That of a replicated one. It is enforced, but takes no space until it is written."""
 FILES_BYTES_MAX = 1 << 20
 """The limit on the files in one Secret."""
 TOOLS_DIRECTORY = "/.compose/tools"
@@ -69,15 +67,10 @@ def options_of(pod: PodDraft, mount: ServiceMount) -> str:
 
 
 def colocate_claims(compilation: Compilation) -> None:
-    """Annotate each claim of a group of several services with the group's claims."""
-    for group in placement.find_groups(compilation.spec, compilation.facts):
-        later = {peer for name in group.claims for peer in compilation.volumes[name].colocateWith}
-        if len(group.services) == 1 and not later:
-            continue
-        for name in group.claims:
-            if claim := compilation.objects.get((names.CLAIM, name)):
-                peers = sorted(group.claims | later)
-                claim.metadata.annotations[colocation.ANNOTATION] = ",".join(peers)
+    """Annotate the claims that must be on one node with each other's names."""
+    for name, peers in placement.peers_of(compilation.spec, compilation.facts).items():
+        if claim := compilation.objects.get((names.CLAIM, name)):
+            claim.metadata.annotations[colocation.ANNOTATION] = peers
 
 
 def tools_container(image: str) -> core.Container:
@@ -172,23 +165,29 @@ def _add_claim(compilation: Compilation, volume: ApplicationVolume) -> None:
     if volume.shared and not shared_class:
         cause = "it exists already" if existing else "there are no replicated volumes"
         compilation.warn(key, f"it stays on one node, because {cause}")
-    size = volume.size or (existing and existing.size)
+    class_name = placement.class_of(volume, compilation.facts)
+    is_pooled = class_name == replicated.CLASS
+    has_no_size = bool(volume.folder) or not volume.size  # That of a folder is only an estimate.
+    size = volume.size or (existing.size if existing else "")
     if existing and size and quantity.to_int(size) < quantity.to_int(existing.size or "0"):
-        compilation.warn(key, f"its size is ignored: it has {existing.size}, and cannot shrink")
+        if not has_no_size:
+            compilation.warn(key, f"its size is ignored: it has {existing.size}, and cannot shrink")
         size = existing.size
-    if shared_class and not size:
-        size = SHARED_SIZE
-        reason = f"it is shared, so it becomes a replicated volume that holds at most {size}"
-        compilation.warn(key, reason)
+    if is_pooled and has_no_size and not existing:
+        size = max(size or "0", POOLED_SIZE, key=quantity.to_int)
+        cause = "it is shared" if volume.shared else "the application is replicated"
+        compilation.warn(
+            key, f"{cause}, so it becomes a replicated volume that holds at most {size}"
+        )
     claim = core.PersistentVolumeClaim()
     claim.spec.accessModes.append("ReadWriteMany" if shared_class else "ReadWriteOnce")
     claim.spec.resources.requests.get_or_create("storage").string = size or CLAIM_SIZE
-    if shared_class:
-        claim.spec.storageClassName = shared_class
-    elif not compilation.facts.is_portable and (volume.folder or not volume.size):
-        nominal = existing.nominal_size if existing else size or CLAIM_SIZE
-        if nominal:
-            claim.metadata.annotations[size_limits.NOMINAL_SIZE] = nominal
+    if class_name:
+        claim.spec.storageClassName = class_name
+    nominal = existing.nominal_size if existing else size or CLAIM_SIZE
+    is_asked_for = volume.shared and is_pooled and not existing  # It never becomes a local one.
+    if nominal and has_no_size and not (is_asked_for or compilation.facts.is_portable):
+        claim.metadata.annotations[size_limits.NOMINAL_SIZE] = nominal
     compilation.add(key, volume.name, claim, volume.owner, is_shared=True)
 
 

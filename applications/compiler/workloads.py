@@ -32,10 +32,18 @@ from holdfast.api.objects import (
 )
 from holdfast.api.objects.dependencies import DEPENDS_ON
 from holdfast.api.objects.replica_settings import STABLE_HOSTNAMES
+from holdfast.api.objects.storage import replicated
 from holdfast.api.values import times
 from holdfast.applications.compiler import options, paces, tasks
 from holdfast.applications.compiler.context import Compilation, PodDraft, selecting
-from holdfast.applications.model import descriptions, health_checks, names, published_ports, roles
+from holdfast.applications.model import (
+    descriptions,
+    health_checks,
+    names,
+    placement,
+    published_ports,
+    roles,
+)
 from holdfast.applications.model.descriptions import (
     START_FIRST,
     STOP_FIRST,
@@ -269,6 +277,7 @@ def _set_strategy(
         prefers_node = descriptions.replicas_of(pod.service) == 1 and scaled <= 1
     else:  # A site's further processes follow the volume that they share with its web pods.
         prefers_node = pod.is_exclusive and bool(order or not pod.layout.volume_owner)
+        prefers_node &= not _mounts_only_shared(pod)
     if prefers_node:
         _prefer_previous_node(pod, template.spec.affinity.podAffinity)
     if may_overlap:
@@ -276,6 +285,14 @@ def _set_strategy(
         if order:
             unavailable = strategy.rollingUpdate.maxUnavailable
             unavailable.type = unavailable.intVal = 0
+
+
+def _mounts_only_shared(pod: PodDraft) -> bool:
+    """Such pods must stay spread, so they do not follow their predecessors."""
+    compilation = pod.compilation
+    volumes = [compilation.volumes[each.volume] for each in pod.service.mounts if each.volume]
+    classes = {placement.shared_class(volume, compilation.facts) for volume in volumes}
+    return classes == {replicated.CLASS}
 
 
 def _prefer_previous_node(pod: PodDraft, affinity: core.PodAffinity) -> None:

@@ -43,6 +43,8 @@ GUEST_MODE = "service:"
 """The start of the `networkMode` of a guest, which runs in the pod of the service that it names."""
 CLAIM_SIZE = "1Gi"
 """What a new volume requests if it names no size. A built-in one may hold more."""
+POOLED_SIZE = "10Gi"
+"""That of a replicated one. It is enforced, but takes no space until it is written."""
 _Named = TypeVar("_Named", ApplicationService, ServiceValues)
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from holdfast.api.objects import node_files
 from holdfast.api.objects.storage import replicated
 from holdfast.applications.model import descriptions, slots
+from holdfast.applications.model.roles import VolumeUse
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import (
@@ -54,12 +55,36 @@ class ServiceGroup(NamedTuple):
 def shared_class(volume: ApplicationVolume, facts: CompileFacts) -> str:
     """Return the class of a volume's claim if that is ReadWriteMany, or else "".
 
-    A volume must ask for that. SQLite in WAL mode and Unix sockets work only among the processes of
-    one machine, and nothing shows whether a volume will hold them.
+    A new volume must ask for that, or have assets. SQLite in WAL mode and Unix sockets work only
+    among the processes of one machine, and nothing shows whether it will hold them.
     """
     if existing := facts.claims.get(volume.name):  # An existing claim cannot change.
         return existing.shared_class
-    return replicated.CLASS if volume.shared and facts.has_pool else ""
+    has_assets = facts.replicates and volume.resolvedUse == VolumeUse.ASSETS
+    return replicated.CLASS if has_assets or (volume.shared and facts.has_pool) else ""
+
+
+def class_of(volume: ApplicationVolume, facts: CompileFacts) -> str:
+    """Return the class that a volume's claim names, or "" for the default one."""
+    if existing := facts.claims.get(volume.name):
+        return existing.shared_class or existing.pinned_class
+    return replicated.CLASS if facts.replicates else shared_class(volume, facts)
+
+
+def peers_of(spec: ApplicationSpec, facts: CompileFacts) -> dict[str, str]:
+    """Return the value of `colocation.ANNOTATION` for each claim that needs one.
+
+    A replicated claim that only one node can mount needs it even alone, to keep its pods together.
+    """
+    volumes, found = {each.name: each for each in spec.volumes}, {}
+    for group in find_groups(spec, facts):
+        later = {peer for name in group.claims for peer in volumes[name].colocateWith}
+        for name in group.claims:
+            if len(group.services) > 1 or later:
+                found[name] = ",".join(sorted(group.claims | later))
+            elif class_of(volumes[name], facts) == replicated.CLASS:
+                found[name] = name
+    return found
 
 
 def find_groups(spec: ApplicationSpec, facts: CompileFacts) -> list[ServiceGroup]:

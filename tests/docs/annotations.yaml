@@ -197,6 +197,7 @@ sections:
       application-generation: ApplicationRelease | The UID and generation of the Application whose spec it releases.
       repeats-release: ApplicationRelease | The release whose variables or hosts it repeats after a rollback.
       grace-period-seconds: Pod | It replaces the pod's grace period, as `compose stop --timeout` does. With `0`, a deletion kills the containers at once.
+      replicated: Application | `true` after [`app replicate`](../guides/more-machines.md#make-an-application-survive-any-machine). Its new volumes are replicated.
       maintenance-services: Application | The services in maintenance, separated by commas, or `*`. Their new Ingresses are in maintenance too.
       stable-addresses: Pod template | It was restarted once, to drop the addresses of pods from before 0.5.0.
       declared-ports: Deployment | The ports that its Compose service [declares](compose.md#when-a-new-pod-is-ready), or `unchecked`.

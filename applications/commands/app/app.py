@@ -49,6 +49,7 @@ SUBCOMMANDS: CommandTable = {
         "remove:remove",
         "Delete the application, with its releases, certificates and images, but not its data.",
     ),
+    "replicate": ("replicate", "Make the application survive the loss of any one machine."),
     "restart": (
         "lifecycle:restart",
         "Restart the services, or all that run, and wait until they are ready.",
@@ -73,7 +74,10 @@ SUBCOMMANDS: CommandTable = {
         "lifecycle:start",
         "Start the stopped services, or all, with the pods that they had and what they depend on.",
     ),
-    "status": ("status", "Show what runs, what is wrong, and how full each volume is."),
+    "status": (
+        "status",
+        "Show what runs where, what is wrong, and what the loss of each machine would do.",
+    ),
     "stop": ("lifecycle:stop", "Stop the services, or all, until `app start`."),
     "undo": (
         "undo:undo",
