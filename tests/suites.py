@@ -369,8 +369,8 @@ SUITES = (
     LongSuite(
         "shapes",
         90,
-        "200 generated projects with proxies, workers and databases, released under load",
-        commands=("python -m tests.shapes --seeds 1..200",),
+        "212 generated projects with proxies, workers and databases, released under load",
+        commands=("python -m tests.shapes --seeds 1..212",),
         packages=("buildah:buildah",),
         needs_go=True,
     ),

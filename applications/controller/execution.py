@@ -137,7 +137,7 @@ class Execution:
             return self._fail(rejection)
         try:
             with release_writes.as_api_error():
-                return self._advance(self._record.steps[self._status.step])
+                return self._advance(self._record.steps[self._status.step], is_followed=is_followed)
         except ApiError as error:
             return self._fail(error.message)
 
@@ -171,7 +171,7 @@ class Execution:
 
         return Decision(deferred=load)
 
-    def _advance(self, step: PlannedStep) -> Decision:
+    def _advance(self, step: PlannedStep, *, is_followed: bool) -> Decision:
         if step.purpose is StepPurpose.BACKUP:
             return self._back_up()
         is_written = records.is_written(self._release)
@@ -188,7 +188,7 @@ class Execution:
         if step.purpose is StepPurpose.STOP:
             is_over = self._has_stopped(step)
             return self._progress(self._next_step(self._status) if is_over else self._status)
-        return self._await_step(step)
+        return self._await_step(step, is_followed=is_followed)
 
     def _back_up(self) -> Decision:
         if self._status.backup:
@@ -301,7 +301,7 @@ class Execution:
         unpinned = [intent._replace(expect_revision=None) for intent in intents]
         return replace(self._commit(unpinned, status), atomic=False)
 
-    def _await_step(self, step: PlannedStep) -> Decision:
+    def _await_step(self, step: PlannedStep, *, is_followed: bool) -> Decision:
         # `compose up` awaits nothing, so no crash may fail it, however soon that comes.
         awaits = any(s.awaited for s in self._record.steps if s.purpose is not StepPurpose.STOP)
         awaits |= self._record.is_watched
@@ -311,7 +311,10 @@ class Execution:
         if result.failure:
             return self._fail(_describe_failure(step, result), result, status)
         is_last = self._status.step == len(self._record.steps) - 1
-        if result.is_ready and not is_last:
+        # The next release may be the repair, and can take over only once the workers are written.
+        rest = [each.purpose for each in self._record.steps[self._status.step :]]
+        is_cut_short = is_followed and rest == [StepPurpose.ROLLOUT] * 2
+        if (result.is_ready and not is_last) or is_cut_short:
             return self._progress(self._next_step(status))
         is_watched = status.phase == ReleasePhase.WATCHING
         if result.is_ready and self._record.is_watched and not is_watched:

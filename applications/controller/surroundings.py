@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING
 from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.gateway import gateway
 from holdfast.api.features.gateway.ingress import classes
-from holdfast.api.objects import machine_ports, port_grants
+from holdfast.api.objects import listening_ports, machine_ports, owners, port_grants
 from holdfast.api.objects.storage import claims, replicated
 from holdfast.api.podsecurity.namespace_policy import NamespacePolicy
+from holdfast.api.rollout.status import revision_of
 from holdfast.applications.model import kinds, layouts, names, observation, records
 from holdfast.applications.model.port_addresses import PortAddress
-from holdfast.control.controllers import port_homes
+from holdfast.control.controllers import port_homes, port_waits
 from holdfast.control.controllers.machine_ports import address_of
 from holdfast.control.store import formats
 
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
         ApplicationReleaseSpec,
         ApplicationSpec,
     )
-    from holdfast.api.apps.v1.apps_pb2 import Deployment
+    from holdfast.api.apps.v1.apps_pb2 import Deployment, ReplicaSet
     from holdfast.applications.model.observation import ObservedApplication
     from holdfast.control.cache import CacheEntry
     from holdfast.control.controllers.reconcile import ClusterView
@@ -66,6 +67,7 @@ def observer(
     has_machine_ports = all(machine_ports.FEATURE in each for each in features)
     deployments = (entry for (kind, _), entry in entries.items() if kind == "Deployment")
     addresses = {each.key.name: _port_addresses(view, each.message) for each in deployments}
+    revisions = [*view.list(port_waits.SETS, namespace)]
 
     def observe(spec: ApplicationSpec) -> ObservedApplication:
         found = {key: entry.message for key, entry in entries.items()}
@@ -80,6 +82,7 @@ def observer(
             has_machine_ports=has_machine_ports,
             port_addresses=addresses,
             storage_format=storage_format,
+            portless=_portless(entry.message for entry in revisions),
         )
 
     return observe
@@ -92,6 +95,19 @@ def _port_addresses(view: ClusterView, deployment: Deployment) -> list[PortAddre
         return []
     nodes = (view.get("nodes", "", name) for name in port_homes.recorded(view, deployment))
     return [PortAddress(each.key.name, address_of(each.message)) for each in filter(None, nodes)]
+
+
+def _portless(revisions: Iterable[ReplicaSet]) -> set[names.ObjectName]:
+    by_owner: dict[names.ObjectName, list[ReplicaSet]] = {}
+    for each in sorted(revisions, key=revision_of, reverse=True):
+        if owner := owners.controller_of(each.metadata):
+            by_owner.setdefault((owner.kind, owner.name), []).append(each)
+    return {
+        key
+        for key, own in by_owner.items()
+        if (record := port_waits.first_record(own))
+        if not record.metadata.annotations.get(listening_ports.OBSERVED)
+    }
 
 
 def known_identity(

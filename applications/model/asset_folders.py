@@ -7,6 +7,8 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
+import posixpath
+import re
 from collections.abc import Container, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -23,6 +25,8 @@ if TYPE_CHECKING:
 
 FOLDERS_MAX = 16
 """The most folders of one image that a node examines."""
+NAMES = re.compile("static|assets|frontend|(?<![a-z])(dist|build)(?![a-z])", re.IGNORECASE)
+"""What teams call the files for browsers that they build, as opposed to those that users upload."""
 
 
 class SourceMount(NamedTuple):
@@ -105,7 +109,33 @@ def looks_like_assets(
     """
     folder = source.folder
     is_for_browsers = folder is not None and folder.hasWebFiles and not folder.hasProgram
-    return is_for_browsers and any(
+    return is_for_browsers and _is_served(spec, volume, source)
+
+
+def copy_targets(
+    spec: ApplicationSpec, volume: ApplicationVolume, code: Container[str]
+) -> Iterator[SourceMount]:
+    """Yield the mounts at which `code` may write files, and its image is known to have none."""
+    for each in (SourceMount(*found) for found in _mounts_of(spec, volume)):
+        is_empty = each.is_empty or each.mount.noCopy
+        if each.service.name in code and is_empty and not each.mount.readOnly:
+            yield each
+
+
+def gets_copied_assets(
+    spec: ApplicationSpec, volume: ApplicationVolume, code: Container[str]
+) -> bool:
+    """Return whether the names say that `code` copies assets to a volume, for another service."""
+    own_name = volume.name.removeprefix(spec.name)
+    return any(
+        NAMES.search(f"{own_name} {posixpath.basename(each.mount.path)}")
+        and _is_served(spec, volume, each)
+        for each in copy_targets(spec, volume, code)
+    )
+
+
+def _is_served(spec: ApplicationSpec, volume: ApplicationVolume, source: SourceMount) -> bool:
+    return any(
         mount.readOnly or _is_entrance(service)
         for service, mount in _readers_of(spec, volume, source)
     )

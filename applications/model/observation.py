@@ -5,7 +5,7 @@ Pure module: no I/O, clock or randomness.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -50,6 +50,8 @@ class ObservedApplication:
     """By Deployment, the machines that have last had its ports. A client does not look."""
     storage_format: int = release.KNOWN
     """The data format that the cluster writes. A client does not ask, because it writes no plan."""
+    portless: Container[ObjectName] = ()
+    """The Deployments whose pods were seen to listen on no port. A client does not ask either."""
 
     @cached_property
     def live(self) -> LiveTrees:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from holdfast.applications.model import descriptions
+from holdfast.applications.model import descriptions, roles
 from holdfast.applications.model.descriptions import code_of, pod_of, written_volumes
 from holdfast.applications.model.roles import ServiceRole, VolumeUse
 
@@ -20,10 +20,18 @@ def exclusive_volumes(spec: ApplicationSpec) -> dict[str, list[str]]:
     """Return the volumes that each pod needs for itself, by its service. The spec has its roles.
 
     Two pods may write to a volume if the same code already does so from several pods. A database's
-    helper often has the database's image, so for data only replicas show that.
+    helper often has the database's image, so for data only replicas show that. A proxy only
+    serves the code's files, although few projects mount them read-only.
     """
     lasting = [each for each in spec.services if descriptions.is_lasting(each)]
     volumes = {volume.name: volume for volume in spec.volumes}
+    proxies = {each.name for each in lasting if roles.is_proxy(each)}
+    of_code = {
+        name
+        for each in spec.services
+        if each.resolvedRole == ServiceRole.CODE and each.name not in proxies
+        for name in written_volumes(each)
+    }
     writing = {
         (name, _program_of(spec, each), pod_of(each)): descriptions.replicas_of(each)
         for each in lasting
@@ -36,6 +44,7 @@ def exclusive_volumes(spec: ApplicationSpec) -> dict[str, list[str]]:
     for name, program, pod in sorted(writing):
         volume = volumes[name]
         is_shared = volume.use == VolumeUse.FILES or volume.resolvedUse == VolumeUse.ASSETS
+        is_shared |= pod in proxies and name in of_code
         if volume.use == VolumeUse.DATA or not (is_shared or pods[name, program] > 1):
             found.setdefault(pod, []).append(name)
     return found

@@ -102,7 +102,10 @@ class StepPurpose(StrEnum):
     STOP = "Stop"
     """The workloads whose volumes the next step gives to others are scaled to 0."""
     ROLLOUT = "Rollout"
-    """All other objects. It is the last step of a rollback, and of a release without a check."""
+    """All other objects. It is the last step of a rollback, and of a release without a check.
+
+    A second one has the workers that wait for the servers, and awaits all that the first did.
+    """
     CHECK = "Check"
     """A check's Job. The step also awaits all that the rollout did, so that the watch covers it."""
 

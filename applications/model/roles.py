@@ -14,7 +14,8 @@ A service gets its role from the first of these that applies:
 5. It is data if it writes to a volume that no code writes to, unless it is a web server.
 
 A volume has assets if the code's image has files for browsers at its path, and another service
-serves them or only reads them.
+serves them or only reads them. So it has if the image has nothing there, and its name or its path
+says that the code copies such files to it.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -76,6 +77,7 @@ _DATABASES = re.compile(
 _DATABASE_NAMES = re.compile(r"(.+[-_.])?(db|database)")
 _DATABASE_PORTS = frozenset((1433, 3306, 5432, 5672, 5984, 6379, 7687, 9042, 9200, 26257, 27017))
 _WEB_SERVERS = re.compile("nginx|openresty|caddy|traefik|haproxy|envoy|varnish")
+_PROXY_NAMES = re.compile(f"{_WEB_SERVERS.pattern}|gateway|proxy")
 _COMMIT_TAG = re.compile(r"[:._-](?=[0-9]*[a-f])[0-9a-f]{7,40}\Z")
 _PUBLIC_PLACES = (f"{HUB}/library", "localhost")
 
@@ -220,6 +222,11 @@ def _is_web_server(service: ApplicationService) -> bool:
     return any(map(_WEB_SERVERS.match, _programs_of(service)))
 
 
+def is_proxy(service: ApplicationService) -> bool:
+    """Return whether a service is a web server, which only its name shows if the team builds it."""
+    return _is_web_server(service) or bool(_PROXY_NAMES.search(service.name))
+
+
 def _has_own_volume(service: ApplicationService) -> bool:
     """Return whether someone else's image says that it keeps data, as most of those do that do."""
     is_foreign = not (_is_teams(service) or _is_web_server(service))
@@ -274,6 +281,8 @@ def _use_of(
     code = {each.name for each in users if roles[each.name] is ServiceRole.CODE}
     sources = asset_folders.sources_of(spec, volume, code) if code else ()
     if any(asset_folders.looks_like_assets(spec, volume, each) for each in sources):
+        return VolumeUse.ASSETS
+    if code and asset_folders.gets_copied_assets(spec, volume, code):
         return VolumeUse.ASSETS
     pods = sum(max(descriptions.replicas_of(each), 1) for each in users)
     return VolumeUse.FILES if pods > 1 or volume.shared else VolumeUse.DATA

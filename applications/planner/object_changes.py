@@ -12,7 +12,7 @@ from holdfast.api.objects.release_marks import DESCRIBED
 from holdfast.applications.model import changes, descriptions, objects, stored_variables
 from holdfast.applications.model.names import CLAIM, ObjectName
 from holdfast.applications.model.records import ObjectChange
-from holdfast.applications.planner import compilation, failures, jobs, updates
+from holdfast.applications.planner import compilation, copied_assets, failures, jobs, updates
 from holdfast.applications.planner.inputs import released_variables
 from holdfast.applications.planner.policies import CreationPolicy
 
@@ -46,6 +46,12 @@ def find(inputs: PlanInputs, described: RecordedObjects) -> WantedChanges:
     wanted, warnings = _writes(inputs, described)
     if not inputs.policy.restores_data:
         wanted |= failures.repaired(wanted, inputs.state_layout)
+    if inputs.policy.updates_assets:
+        trees = {key: change.after for key, change in wanted.items()}
+        again = copied_assets.repeated(
+            inputs.spec, described, trees, inputs.observed, inputs.release
+        )
+        wanted |= {key: wanted[key]._replace(after=tree) for key, tree in again}
     wanted |= _deletions(inputs, wanted)
     if stored := _change_of_stored_variables(inputs):
         wanted[stored.key] = stored

@@ -11,7 +11,7 @@ A plan is made in these stages, each of which has a module:
 4. `fallbacks` finds the state to which a failure returns.
 5. `checks` refuses what would lose data or a host.
 6. `supervision` decides what the release waits for, and `steps` orders its changes.
-7. `assets` adds the steps that update volumes from new images.
+7. `workers` and `assets` add the steps that replace the workers and update volumes from new images.
 
 Pure module: no I/O, clock or randomness.
 """
@@ -46,6 +46,7 @@ from holdfast.applications.planner import (
     steps,
     supervision,
     transitions,
+    workers,
 )
 from holdfast.applications.planner.inputs import PlanInputs, released_variables, running_spec
 
@@ -238,6 +239,8 @@ def _record(
     )
     release, selected = (inputs.release, number), inputs.policy.selected
     ordered = steps.in_order(record, selected, supervised.changes, supervised.awaited, release)
+    if supervised.waits:
+        ordered = workers.after_servers(inputs, ordered)
     ordered = steps.with_checks(record, selected, ordered, number)
     ordered = assets.with_updates(inputs, record, ordered)
     ordered = handovers.with_stops([*migrated.steps, *ordered])

@@ -30,7 +30,7 @@ from holdfast.applications.model.records import (
     StepPurpose,
 )
 from holdfast.applications.model.roles import ServiceRole
-from holdfast.applications.planner import assets, compilation, transitions
+from holdfast.applications.planner import assets, compilation, copied_assets, transitions
 
 if TYPE_CHECKING:
     from holdfast.api.applications.v1.applications_pb2 import ApplicationRelease, ApplicationService
@@ -164,6 +164,9 @@ def plan_rollback(
     for change in records.lasting_changes(record.steps):
         if change.key in stopped and change.fallback and (tree := trees.get(change.key)):
             trees[change.key] = objects.scaled(tree, change.fallback["spec"].get("replicas", 1))
+    if fallback is not None:
+        spec, name = fallback.description.spec, release.metadata.name
+        trees |= dict(copied_assets.repeated(spec, fallback.objects, trees, observed, name))
     differing = {key for key, tree in trees.items() if tree != live.get(key)}
     begun = {
         change.key for step in record.steps[: status.failedStep + 1] for change in step.changes
@@ -181,7 +184,7 @@ def plan_rollback(
         if after is not None and key[0] in names.WORKLOADS:
             after = objects.annotated(after, {RELEASE: release.metadata.name})
         reverted.append(ObjectChange(*key, live.get(key), after, after))
-    awaited = [each.key for each in reverted if each.kind == "Deployment" and each.after]
+    awaited = [each.key for each in reverted if each.kind in ("Deployment", "Job") and each.after]
     jobs = [*assets.restoring_jobs(record, status.failedStep, trees, live)]
     awaited += (each.key for each in jobs)
     step = PlannedStep(StepPurpose.ROLLOUT, "the release has failed", [*jobs, *reverted], awaited)

@@ -34,7 +34,7 @@ from holdfast.applications.model.records import (
     ServiceAction,
     StepPurpose,
 )
-from holdfast.applications.planner import addresses, gaps, object_changes
+from holdfast.applications.planner import addresses, copied_assets, gaps, object_changes
 from holdfast.applications.planner.inputs import running_spec
 from holdfast.system.text import phrases
 
@@ -92,9 +92,11 @@ def summarize(
         change.details.append("is not updated from the files, because no --profile enables it")
     if not plan.is_unchanged:
         _add_roles(found, plan.record.description.spec, basis)
-        sentences = gaps.find(plan.record.description.spec, planned.restarted())
-        for change in (each for each in found if each.name in sentences):
-            change.gap = sentences[change.name]
+        spec = plan.record.description.spec
+        order = gaps.find(spec, planned.restarted())
+        assets = copied_assets.gaps(spec, plan.changes)
+        for change in (each for each in found if each.name in order or each.name in assets):
+            change.gap = ". It ".join(s[change.name] for s in (order, assets) if change.name in s)
         ports = addresses.find(plan.record, observed)
         for change in found:
             change.ports.extend(ports.get(change.name, ()))

@@ -74,7 +74,7 @@ def in_order(
     pending = {each.key: each.after for each in rest if each.after and changes.is_material(each)}
     steps = [PlannedStep(StepPurpose.PREPARE, "the release command needs them", prepared, ready)]
     if any(service.backup for service in releasing):
-        needed = _with_dependencies(spec, [each.name for each in releasing]) & backing
+        needed = with_dependencies(spec, [each.name for each in releasing]) & backing
         keys = {
             descriptions.workload_of(spec, each) for each in spec.services if each.name in needed
         }
@@ -113,7 +113,7 @@ def backing_services(spec: ApplicationSpec, selected: Collection[str]) -> set[st
     """
     services = {each.name: each for each in spec.services if each.name in selected}
     releasing = [each for each in services.values() if each.releaseCommand]
-    needed = _with_dependencies(spec, [each.name for each in releasing])
+    needed = with_dependencies(spec, [each.name for each in releasing])
     code = {text for each in releasing for text in (code_of(spec, each), each.image)}
     backing = {
         name
@@ -133,7 +133,8 @@ def backing_services(spec: ApplicationSpec, selected: Collection[str]) -> set[st
     return backing
 
 
-def _with_dependencies(spec: ApplicationSpec, services: Sequence[str]) -> set[str]:
+def with_dependencies(spec: ApplicationSpec, services: Sequence[str]) -> set[str]:
+    """Return some services, and all on which they depend."""
     needs = {each.name: [item.name for item in each.dependsOn] for each in spec.services}
     found = set(services)
     while more := {other for name in found for other in needs.get(name, ())} - found:

@@ -103,7 +103,12 @@ def last_observed(
     A record is outdated if the pods of a later revision were not observed.
     """
     others = (entry.message for entry in view.by_index(SETS, OWNER, deployment.metadata.uid))
-    for each in (replica_set, *sorted(others, key=revision_of, reverse=True)):
+    return first_record((replica_set, *sorted(others, key=revision_of, reverse=True)))
+
+
+def first_record(revisions: Iterable[ReplicaSet]) -> ReplicaSet | None:
+    """Return the result of `last_observed` among a Deployment's revisions, the latest first."""
+    for each in revisions:
         if OBSERVED in each.metadata.annotations:
             return each
         if not listening_ports.is_observed(each.spec.template):

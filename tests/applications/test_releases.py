@@ -45,8 +45,9 @@ async def test_a_release_is_live_without_a_pause_and_then_watched(shop):
     name = await shop.deploy(services("app:2", color="blue"))
     assert shop.running == ["app:2 blue"] * 3 and uids(shop.pods("db")) == database
     assert shop.status(name).phase == ReleasePhase.WATCHING
-    (step,) = shop.status(name).steps
-    causes = {(each.kind, each.name): each.cause for each in step.objects}
+    servers, tasks = shop.status(name).steps
+    assert ("CronJob", "task") in {(each.kind, each.name) for each in tasks.objects}
+    causes = {(each.kind, each.name): each.cause for each in servers.objects}
     assert (causes["Deployment", "web"], causes["Deployment", "db"]) == (
         "its image has changed",
         "",

@@ -40,7 +40,7 @@ def _passes(shared: teams.SharedCluster, reports: Path, seed: int) -> bool:
 def main() -> int:
     """Run the command line."""
     parser = argparse.ArgumentParser("python -m tests.shapes", description=__doc__)
-    parser.add_argument("--seeds", type=seed_ranges.parse, default="1..200", help="as in 1..20,35")
+    parser.add_argument("--seeds", type=seed_ranges.parse, default="1..212", help="as in 1..20,35")
     parser.add_argument("--workers", type=int, default=6, help="projects that run at a time")
     parser.add_argument("--reports", type=Path, default="shapes-report", help="for failed seeds")
     parser.add_argument("--show", action="store_true", help="only print the projects")
