@@ -137,6 +137,12 @@ GATE = (
         commands=("python -m tests.differential --sample=10 --seed={seed}",),
     ),
     _short(
+        "swarm",
+        3,
+        "a sample of 3 of the stacks",
+        commands=("python -m tests.swarm --sample=3 --seed={seed}",),
+    ),
+    _short(
         "compose-e2e",
         2,
         "a sample of 12 of Docker Compose's own tests",

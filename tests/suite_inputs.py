@@ -16,7 +16,7 @@ ACROSS_FEATURES = ("year", "upgrades", "dashboard")
 BY_FEATURE = {
     "alerts": "alert-delivery alerts quiet-hour",
     "applications": (
-        "deploys applications stacks shapes release-histories differential compose-e2e"
+        "deploys applications stacks shapes release-histories differential swarm compose-e2e"
     ),
     "backups": "data-protection drills replicated",
     "builtin_objects": "drills conformance",

@@ -367,6 +367,12 @@ SUITES = (
         commands=("python -m tests.differential --seeds 1..300",),
     ),
     LongSuite(
+        "swarm",
+        12,
+        "20 generated stacks on three nodes, beside real Docker Swarm",
+        commands=("python -m tests.swarm --seeds 1..20",),
+    ),
+    LongSuite(
         "shapes",
         90,
         "212 generated projects with proxies, workers and databases, released under load",

@@ -30,7 +30,7 @@ state = "{directory}/containerd-state"
 address = "{directory}/containerd.sock"
 """
 # The daemon stops first, because it needs containerd to stop the containers.
-_DAEMONS = """mount -t tmpfs tmpfs /run || exit
+_DAEMONS = """mount -t tmpfs tmpfs /run && hostname "$2" || exit
 containerd --config "$1/containerd.toml" & containerd=$!
 dockerd --config-file "$1/daemon.json" & dockerd=$!
 trap 'kill $dockerd' TERM
@@ -79,16 +79,19 @@ class DockerDaemon:
 
 
 @contextlib.contextmanager
-def started_docker() -> Iterator[DockerDaemon]:
-    """Yield a daemon without images, and remove it with all that it has created afterwards."""
+def started_docker(name: str = "docker") -> Iterator[DockerDaemon]:
+    """Yield a daemon without images, and remove it with all that it has created afterwards.
+
+    `name` is its host name, and the short name of its network namespace.
+    """
     with claim() as directory:
-        home = Namespace(directory.name, "docker")
+        home = Namespace(directory.name, name)
         home.make()
         daemon, log = DockerDaemon(home, directory), directory / "daemon.log"
         (directory / "containerd.toml").write_text(_CONTAINERD.format(directory=directory))
         (directory / "daemon.json").write_text(json.dumps(_settings(directory)))
-        private = ("unshare", "--mount", "--propagation=slave")
-        argv = (*home.entering, *private, "sh", "-c", _DAEMONS, "sh", str(directory))
+        private = ("unshare", "--mount", "--uts", "--propagation=slave")
+        argv = (*home.entering, *private, "sh", "-c", _DAEMONS, "sh", str(directory), name)
         with _running(argv, daemon.environment, log) as process:
             socket = directory / "docker.sock"
             waiting.until(lambda: socket.exists() or process.poll() is not None, "Docker listens")
