@@ -146,7 +146,8 @@ def restart_policy(service: ServiceReading) -> ServiceRestartPolicy:
     is_limited = policy.get("max_attempts") and not service.reading.options.is_stack
     condition = policy.get("condition", "on-failure" if is_limited else "any")
     condition = {"none": "no", "any": "always"}.get(condition, condition)
-    return ServiceRestartPolicy("deploy.restart_policy", condition, policy.get("max_attempts"))
+    restarts_max = None if condition == "no" else policy.get("max_attempts")
+    return ServiceRestartPolicy("deploy.restart_policy", condition, restarts_max)
 
 
 def describe_restarts(service: ServiceReading, policy: ServiceRestartPolicy) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.api.errors import ApiError, Reason
+from holdfast.api.objects import slots
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.cron_jobs import SCHEDULED_SINCE
 from holdfast.api.objects.release_marks import RELEASE
@@ -35,6 +36,8 @@ def _check_second_pod(new: Deployment, old: Deployment | None, context: RequestC
     """Refuse a second pod on a volume, unless the description shows that the program can share."""
     if old is None or not old.spec.replicas <= 1 < new.spec.replicas:
         return
+    if slots.is_per_node(new.spec.template):
+        return  # Each pod has the volumes of its own node.
     if new.metadata.annotations.get(RELEASE) != old.metadata.annotations.get(RELEASE):
         return  # A release brings its own description.
     view, namespace, key = context.view, old.metadata.namespace, ("Deployment", old.metadata.name)

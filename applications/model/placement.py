@@ -122,9 +122,9 @@ def _own_group(
     paths = [
         path for path in paths if not (node_files.is_public(path) or _SYSTEM_PATH.fullmatch(path))
     ]
-    claims = filter(descriptions.is_claim, volumes)
+    claims = [*filter(descriptions.is_claim, volumes)]
     if slots.spans_nodes(service):  # Each of its nodes has paths and claims of its own.
-        paths, claims = [], (each for each in claims if not slots.pattern_for(service, each))
+        paths, claims = [], [each for each in claims if not slots.pattern_for(service, each)]
     return ServiceGroup(
         frozenset([service.name]),
         frozenset(each.name for each in claims if shared_class(each, facts) != replicated.CLASS),

@@ -62,6 +62,14 @@ def test_what_cannot_be_honored_is_refused(tmp_path, service, message):
     assert message in raised.value.message
 
 
+def test_the_condition_none_outweighs_max_attempts(tmp_path):
+    policy = {"condition": "none", "max_attempts": 2}
+    (service,) = compiled(
+        tmp_path, {"deploy": {"restart_policy": policy}}
+    ).description.spec.services
+    assert service.HasField("maxRestarts") and service.maxRestarts == 0
+
+
 def test_no_other_service_mounts_the_volume_of_a_global_one(tmp_path):
     mounts = {"volumes": ["data:/data"]}
     with pytest.raises(ApiError, match="global service agent has the volume p-data once on each"):
