@@ -300,7 +300,7 @@ def _prefix(deployment: Deployment, replica_set: ReplicaSet) -> str:
 def _slots_of(view: ClusterView, replica_set: ReplicaSet) -> SlotTable | None:
     template = replica_set.spec.template
     entry = deployment_of(view, replica_set) if has_slots(template) else None
-    return entry and SlotTable(view, entry.message, template)
+    return SlotTable(view, entry.message, template) if entry else None
 
 
 def _active(groups: Groups) -> set[str]:

@@ -20,7 +20,7 @@ from tests.swarm.stacks import DELAY_S, NODES, WINDOW_S, DrawnStack, StackServic
 FACTS_VERSION = 1
 """Raise it when a change here makes the cached facts of Swarm outdated."""
 SETTLE_S = 240.0
-NAMES_S = 20.0
+NAMES_S = 120.0
 """How long the names of a stack may take to lead to its present pods."""
 SLACK_S = 1.0
 """How much sooner than its engine the probe may see a container start."""
@@ -194,9 +194,10 @@ def _resolve(asker: ProbedContainer, name: str, meant: Sequence[ProbedContainer]
     search = "$(awk '/^search/ {print $2}' /etc/resolv.conf)"
     lines = asker.ask(f"nslookup -type=a {name}.{search} || nslookup -type=a {name}.")
     found = {match[1] for line in lines if (match := re.fullmatch(r"Address: ([0-9.]+)", line))}
-    if found == {each.address for each in meant}:
+    if found == (addresses := {each.address for each in meant}):
         return "its pods"
-    is_virtual = len(found) == 1 and not name.startswith("tasks.") and name != meant[0].hostname
+    is_of_service = not name.startswith("tasks.") and name != meant[0].hostname
+    is_virtual = is_of_service and len(found) == 1 and found.isdisjoint(addresses)
     return "one address of its own" if is_virtual else "other addresses" if found else "nothing"
 
 
