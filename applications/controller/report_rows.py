@@ -15,7 +15,7 @@ from holdfast.api.applications.v1.applications_pb2 import ApplicationSpec
 from holdfast.api.errors import ApiError, Reason, tolerating
 from holdfast.api.features.gateway import exposure
 from holdfast.api.messages import copy_of
-from holdfast.api.objects import conditions, readiness, run_states
+from holdfast.api.objects import conditions, readiness, run_states, slots
 from holdfast.api.rpc.v1 import applications_pb2 as wire
 from holdfast.applications.compiler.ingresses import REDIRECT_ANNOTATION
 from holdfast.applications.model import (
@@ -318,13 +318,17 @@ def _volume_rows(
 ) -> Iterator[wire.ReportedVolume]:
     users: dict[str, list[str]] = {}
     for service in deployed:
-        for name in service.claims:
+        marks = service.workload.template.metadata.annotations
+        for name in slots.with_further_claims(marks, service.claims, sources.claims):
             users.setdefault(name, []).append(service.name)
     holders: dict[str, list[str]] = {}
     workloads = {each.key: each.workload for each in deployed}
     for key in sorted(workloads):
-        volumes = workloads[key].template.spec.volumes
-        for name in {each.volumeSource.persistentVolumeClaim.claimName for each in volumes}:
+        template = workloads[key].template
+        named = (
+            each.volumeSource.persistentVolumeClaim.claimName for each in template.spec.volumes
+        )
+        for name in slots.with_further_claims(template.metadata.annotations, named, sources.claims):
             holders.setdefault(name, []).append(key[1])
     for name in sorted(wanted & sources.claims.keys()):
         claim = sources.claims[name].message
