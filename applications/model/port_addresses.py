@@ -57,7 +57,7 @@ class PublishedPort(NamedTuple):
     addresses: tuple[PortAddress, ...] = ()
     """A node port has none, nor has a port whose service has had no pod yet."""
     problem: str = ""
-    """Why clients do not reach it, or soon may not."""
+    """Why clients do not reach it, soon may not, or reach it only through another machine."""
     needs_move: bool = False
     """Whether a move to another machine ends the problem."""
 
@@ -76,8 +76,10 @@ def published(services: Iterable[Service], pods: Iterable[Pod]) -> list[Publishe
     """Return the ports of an application's Services and pods, by service and number."""
     found = [port for service in services for port in ports_of(service)]
     bound: dict[PublishedPort, set[PortAddress]] = {}
+    running: dict[str, set[str]] = {}
     for pod in (each for each in pods if each.spec.nodeName and readiness.pod_active(each)):
         label = pod.metadata.labels.get(names.SERVICE_LABEL, "")
+        running.setdefault(label, set()).add(pod.spec.nodeName)
         containers = *pod.spec.initContainers, *pod.spec.containers
         for each in (port for container in containers for port in container.ports):
             if each.hostPort:
@@ -85,6 +87,7 @@ def published(services: Iterable[Service], pods: Iterable[Pod]) -> list[Publishe
                 address = PortAddress(pod.spec.nodeName, each.hostIP or pod.status.hostIP)
                 port = PublishedPort(label, *numbers, PortReach.WITH_PODS)
                 bound.setdefault(port, set()).add(address)
+    found = [_with_distance(port, running.get(port.service, set())) for port in found]
     forwarded = {port[:3] for port in found}
     found += (
         port._replace(addresses=tuple(sorted(addresses)))
@@ -92,6 +95,17 @@ def published(services: Iterable[Service], pods: Iterable[Pod]) -> list[Publishe
         if port[:3] not in forwarded
     )
     return sorted(found)
+
+
+def _with_distance(port: PublishedPort, running: set[str]) -> PublishedPort:
+    """Give a port its problem if all pods have left its machine, as they do in a reboot."""
+    is_apart = port.reach is PortReach.FIXED and running.isdisjoint(port.nodes)
+    if port.problem or not (is_apart and running and port.nodes):
+        return port
+    return port._replace(
+        problem="it runs elsewhere, so it needs both machines and does not see its clients'"
+        " addresses. Its next pod starts there, if it fits"
+    )
 
 
 def ports_of(service: Service) -> Iterator[PublishedPort]:

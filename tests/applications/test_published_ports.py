@@ -281,6 +281,15 @@ async def test_a_port_stays_on_a_lost_machine_until_the_advised_move(reason):
     assert shop.machines == (third,)
 
 
+async def test_a_pod_follows_its_moved_port_in_the_next_release():
+    shop = await PublishingShop.create()
+    await shop.release("app:1")
+    await shop.move(target := other_than(*shop.machines))
+    assert "it runs elsewhere" in shop.ports[0].problem
+    await shop.release("app:2")
+    assert (shop.pod_nodes, shop.ports[0].problem) == ([target], "")
+
+
 def test_a_mode_is_not_stated_by_the_long_form_alone():
     described = describe({"web": service("app:1", ports=["80:80", INGRESS])})
     assert [port.mode for port in described.spec.services[0].ports] == ["", "Ingress"]
