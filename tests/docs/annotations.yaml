@@ -59,6 +59,7 @@ sections:
       stable-hostnames: Deployment | With `true`, a pod gets the [host name](compose.md#host-names) of the one that it replaces.
       progress-deadline: Workload | How long a new pod of a [rollout](../guides/rollouts.md) may stay unready.
       release-options: Application | The [flags for the releases of its spec](applications.md#apply-an-application), such as `allow-detach`.
+      move-ports: Service | The node to which its [ports](services.md#ports-of-a-machine) move. An empty value moves them off cordoned and lost nodes. It is removed afterwards.
       stable-address: Service | `true` gives a headless Service [one address for all ports](services.md#one-address-for-all-ports).
       restore-waits-for-pod: Claim | `true` delays its [restore](../guides/restore.md) until a pod determines the node, and `false` starts it at once.
       roll-on-change: Workload, ConfigMap, Secret | Which [changes of configuration](configuration.md) start a rollout.
@@ -202,6 +203,8 @@ sections:
       stable-addresses: Pod template | It was restarted once, to drop the addresses of pods from before 0.5.0.
       declared-ports: Deployment | The ports that its Compose service [declares](compose.md#when-a-new-pod-is-ready), or `unchecked`.
       observed-ports: ReplicaSet | The ports on which its ready pods last listened.
+      port-nodes: ReplicaSet | The nodes that last had the published ports of its service.
+      move-ports-refusal: Service | Why the last `move-ports` was not carried out.
       expects-port: Deployment | It is a database, so [even its first pod](compose.md#when-a-new-pod-is-ready) waits until it listens.
       awaited-ports: Pod | Why it is not ready before it listens, and on which ports.
       held-since: EndpointSlice | Since when new connections [wait for a replacement](services.md#during-a-replacement), in Unix milliseconds.
