@@ -248,7 +248,9 @@ def _port_rows(
                 target=port.target,
                 protocol=port.protocol.lower(),
                 reach=port.reach,
-                machines=[each._asdict() for each in port.addresses],
+                machines=[
+                    wire.ReportedAddress.Machine(node=node, ip=ip) for node, ip in port.addresses
+                ],
                 problem=port.problem,
                 needs_move=port.needs_move,
             )

@@ -269,7 +269,7 @@ others: >
   apps.kubernetes.io/pod-index audit.k8s.io/truncated authentication.kubernetes.io/
   autoscaling.alpha.kubernetes.io/ backup.holdfast.dev/ backuprepository.holdfast.dev/
   backupschedule.holdfast.dev/ batch.kubernetes.io/ batch.kubernetes.io/controller-uid
-  cronjob.kubernetes.io/instantiate
+  cronjob.kubernetes.io/instantiate holdfast.dev/all-machines holdfast.dev/machine
   batch.kubernetes.io/job-name batch.kubernetes.io/job-tracking bootstrap.kubernetes.io/token
   compose.holdfast.dev/project compose.holdfast.dev/service containerd.io/gc.root
   containerd.io/uncompressed guest.compose.holdfast.dev/ holdfast.dev/backup-of holdfast.dev/user

@@ -21,7 +21,7 @@ from holdfast.api.objects.requests import MEMORY
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1 import move_forecasts_pb2 as wire
 from holdfast.api.transport.handlers import ServiceHandler
-from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
+from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove, VolumeMoveSpec
 from holdfast.control.access.authorization import authorize, decide
 from holdfast.control.controllers import file_handovers
 from holdfast.control.features.volumes.moves import move_rules, targets
@@ -93,16 +93,16 @@ class MovePlanner:
             seen.update((namespace, each) for each in taken)
             if departure is not None:
                 by_owner.setdefault((namespace, owner or name), []).append(departure)
-        for (namespace, owner), departures in by_owner.items():
-            if not await self._place(departures, self._candidates(namespace, owner)):
+        for key, departures in by_owner.items():
+            if not await self._place(departures, self._candidates(*key)):
                 for each in departures:
-                    if not await self._place([each], self._candidates(namespace, owner)):
+                    if not await self._place([each], self._candidates(*key)):
                         each.row.obstacle = self._obstacle(each)
         return self._reply
 
     def _examine(self, namespace: str, name: str) -> tuple[Sequence[str], _Departure | None]:
         """Add the row of a claim's group. Return its claims, and the group if it may move."""
-        move = VolumeMove(spec={"claimName": name, "force": self._request.force})
+        move = VolumeMove(spec=VolumeMoveSpec(claimName=name, force=self._request.force))
         move.metadata.namespace, cache = namespace, self._cache
         row = wire.PlannedMove(namespace=namespace, claims=[name])
         try:
