@@ -27,6 +27,11 @@ POOL_DISK = "6Gi"
 LOOP_DEVICES = 40
 """Without the kernel's Ceph client, a machine needs one for each block volume that it mounts."""
 SETTLE_S = 600.0
+_WEIGHTED_UNITS = [
+    f"holdfast-{name}.service" for name in ("control", "node", "netproxy", "gateway")
+]
+_PRIORITY = "[Service]\nNice=-7\n"
+"""It equals those units' CPUWeight, which a test machine ignores on a host with cgroup v1."""
 _LAYOUT = ClusterLayout("shapes", 3, 0, lambda cluster: cluster.holdfast("init"), storage=True)
 
 
@@ -44,6 +49,12 @@ class GrowingCluster:
 
     def prepare(self) -> None:
         """Wait for the first machine, copy its kubeconfig, and import the projects' images."""
+        for machine in MACHINES:
+            for unit in _WEIGHTED_UNITS:
+                (folder := self.machines.root(machine) / f"etc/systemd/system/{unit}.d").mkdir()
+                (folder / "priority.conf").write_text(_PRIORITY)
+        self._installed.run(FIRST, "systemctl", "daemon-reload")
+        self._installed.run(FIRST, "systemctl", "try-restart", *_WEIGHTED_UNITS)
         self._installed.wait_until_ready()
         kubeconfig = self.shared.lab.kubeconfig
         kubeconfig.parent.mkdir()

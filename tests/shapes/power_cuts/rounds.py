@@ -15,6 +15,7 @@ from typing import TypeVar
 from tests.shapes.power_cuts import checks, lab
 from tests.shapes.power_cuts.checks import SITE, LossPrediction
 from tests.shapes.power_cuts.sites import DeployedSite
+from tests.support.command_line import Result
 from tests.support.waiting import eventually, until
 
 TEAMS_AT_ONCE = 4
@@ -56,21 +57,21 @@ class PowerCutRun:
         """Give each project the command, after which it must not need any one machine."""
         say("each team runs `holdfast app replicate --yes`")
 
-        def run(site: DeployedSite) -> tuple[float, float, list[str]]:
-            began_at, result = time.time(), site.account.holdfast(*_REPLICATE)
-            return began_at, time.time() - began_at, [str(result)] if result.code else []
+        def run(site: DeployedSite) -> tuple[float, Result, float]:
+            return time.time(), site.account.holdfast(*_REPLICATE), time.time()
 
         results = self._each(run)
         self._settle()
-        for site, (began_at, took_s, found) in zip(self._sites, results, strict=True):
+        for site, (began_at, result, ended_at) in zip(self._sites, results, strict=True):
+            took_s, found = ended_at - began_at, [str(result)] if result.code else []
             failed = [each.at for each in site.samples(began_at)[SITE] if each.failure]
             if failed and max(failed) > took_s:
                 found.append(f"a visit failed {max(failed) - took_s:.0f} s after the command")
+            found += checks.dependence(site.status(), lab.MACHINES)
             down_s = max(failed) - min(failed) if failed else 0
             seen = f"it took {took_s:.0f} s, and {len(failed)} visits failed within {down_s:.0f} s"
-            self._record(
-                site, "replicate", seen, found + checks.dependence(site.status(), lab.MACHINES)
-            )
+            planned = (line.strip() for line in result.lines if "Downtime" in line)
+            self._record(site, "replicate", ". ".join((seen, *planned)), found)
 
     def cut(self, machine: str, stage: str) -> None:
         """Turn a machine off and on again, and compare each project with its prediction."""
