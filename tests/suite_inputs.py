@@ -17,6 +17,7 @@ BY_FEATURE = {
     "alerts": "alert-delivery alerts quiet-hour",
     "applications": (
         "deploys applications stacks shapes release-histories differential swarm compose-e2e"
+        " replicated"
     ),
     "backups": "data-protection drills replicated",
     "builtin_objects": "drills conformance",

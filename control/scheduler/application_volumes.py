@@ -48,10 +48,14 @@ def preferred_node(
     for entry in view.list(claims.CLAIMS, new[0].key.namespace):
         if application_in(entry.labels) in owners and (node := _node_of(view, entry, claim_users)):
             counts[node] += 1
-            taken_bytes[node] += 0 if entry in new else matching.requested_bytes(entry.message)
-    needed_bytes = sum(matching.requested_bytes(entry.message) for entry in new)
+            taken_bytes[node] += 0 if entry in new else _size_bytes(entry.message)
+    needed_bytes = sum(_size_bytes(entry.message) for entry in new)
     fitting = (node for node in counts if _has_room(view, node, taken_bytes[node] + needed_bytes))
     return min(fitting, key=lambda node: (-counts[node], node), default="")
+
+
+def _size_bytes(claim: core.PersistentVolumeClaim) -> int:
+    return int(matching.requested_bytes(claim))
 
 
 def _places_itself(spec: core.PodSpec) -> bool:
