@@ -115,7 +115,7 @@ def plan(
     foreign = {
         each.group: each.row.name for each in mounted if each.row.machine if not each.row.is_own
     }
-    conversions, remarks, errors = [], [], []
+    conversions, remarks, errors = list[VolumeConversion](), list[str](), list[str]()
     for claim in mounted:
         row = claim.row
         if not row.is_own and row.machine:
