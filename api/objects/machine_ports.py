@@ -30,7 +30,7 @@ FEATURE = "MachinePorts"
 MOVE = "holdfast.dev/move-ports"
 """Asks for the ports to move to the named node, or with "" to leave those that are cordoned or
 down for one that has a pod. The leader removes the annotation once it has dealt with it."""
-MOVE_REFUSAL = "holdfast.dev/move-ports-refusal"
+MOVE_ERROR = "holdfast.dev/move-ports-error"
 """Why the leader has not carried out the last such request."""
 OPEN = "holdfast.dev/PortsOpen"
 """The type of the condition that says whether clients reach the ports."""

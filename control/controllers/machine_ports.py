@@ -92,8 +92,8 @@ class MachinePortController:
         request = entry.message.metadata.annotations.get(MOVE)
         if request is None or (not request and not all(map(claim.is_usable, before))):
             return Decision(requeue_at=requeue_at)
-        refusal = claim.obstacle_to_moving(request) if request else ""
-        return Decision(update_object(entry, partial(_end_request, refusal)).actions, requeue_at)
+        error = claim.obstacle_to_moving(request) if request else ""
+        return Decision(update_object(entry, partial(_end_request, error)).actions, requeue_at)
 
     def _service_changed(self, view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:
         """Return the Services that ask for a port of the changed one, which may be among them."""
@@ -110,12 +110,12 @@ class MachinePortController:
         return {key_of(entry): None for found in rivals for entry in found}
 
 
-def _end_request(refusal: str, service: Service) -> None:
+def _end_request(error: str, service: Service) -> None:
     annotations = service.metadata.annotations
     del annotations[MOVE]
-    annotations.pop(machine_ports.MOVE_REFUSAL, None)
-    if refusal:
-        annotations[machine_ports.MOVE_REFUSAL] = refusal
+    annotations.pop(machine_ports.MOVE_ERROR, None)
+    if error:
+        annotations[machine_ports.MOVE_ERROR] = error
 
 
 def _slice_changed(view: ClusterView, update: CacheUpdate) -> Iterable[ReconcileKey]:

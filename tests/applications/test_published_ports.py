@@ -220,7 +220,7 @@ async def test_a_new_port_avoids_other_owners_and_is_not_moved_to_one():
     assert (shop.machines, shop.pod_nodes) == (("n3",), ["n3"])
     annotations = shop.world.get("services", "web-host-ports").metadata.annotations
     assert machine_ports.MOVE not in annotations
-    assert "already allocated to pod/other-" in annotations.get(machine_ports.MOVE_REFUSAL)
+    assert "already allocated to pod/other-" in annotations.get(machine_ports.MOVE_ERROR)
 
 
 async def test_a_release_goes_back_if_a_program_of_the_machine_has_its_new_port():

@@ -204,7 +204,7 @@ sections:
       declared-ports: Deployment | The ports that its Compose service [declares](compose.md#when-a-new-pod-is-ready), or `unchecked`.
       observed-ports: ReplicaSet | The ports on which its ready pods last listened.
       port-nodes: ReplicaSet | The nodes that last had the published ports of its service.
-      move-ports-refusal: Service | Why the last `move-ports` was not carried out.
+      move-ports-error: Service | Why the last `move-ports` was not carried out.
       expects-port: Deployment | It is a database, so [even its first pod](compose.md#when-a-new-pod-is-ready) waits until it listens.
       awaited-ports: Pod | Why it is not ready before it listens, and on which ports.
       held-since: EndpointSlice | Since when new connections [wait for a replacement](services.md#during-a-replacement), in Unix milliseconds.

@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove
 
+SERVICE = "holdfast.api.rpc.v1.VolumeMoves"
+FORECAST_MAX = 5000
+"""The most nodes, and the most claims, in a request of that gRPC service."""
 RESOURCE = "volumemoves.holdfast.dev"
 FEATURE = "VolumeMoves"
 """The `status.declaredFeatures` entry of nodes that can send and receive volumes."""

@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from holdfast.api.client import Client
     from holdfast.api.core.v1 import core_pb2 as core
 
-SERVICE = "holdfast.api.rpc.v1.VolumeMoves"
-FORECAST_MAX = 5000
 TTL_S = 3600
 """How long the moves that `start` creates are kept after they have finished."""
 
@@ -74,7 +72,7 @@ async def forecast(
     request = MoveForecastRequest(
         nodes=nodes, claims=map("/".join, wanted), only_applications=only_applications, force=force
     )
-    reply = await client.unary(f"/{SERVICE}/Forecast", request, MoveForecast.FromString)
+    reply = await client.unary(f"/{moves.SERVICE}/Forecast", request, MoveForecast.FromString)
     return [*reply.moves]
 
 

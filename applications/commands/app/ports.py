@@ -59,9 +59,9 @@ async def move_ports(application: ApplicationClient, name: str, node: str) -> No
 
 
 def _obstacle(application: ApplicationClient, stayed: Service, name: str, node: str) -> str:
-    refusal = stayed.metadata.annotations.get(machine_ports.MOVE_REFUSAL)
+    error = stayed.metadata.annotations.get(machine_ports.MOVE_ERROR)
     if node:
-        return f"the ports of {name} were not moved: {refusal or 'the cluster has not answered'}"
+        return f"the ports of {name} were not moved: {error or 'the cluster has not answered'}"
     if machine_ports.MOVE in stayed.metadata.annotations:
         return (
             f"no other machine runs {name} and has its ports free, so they move as soon as one"

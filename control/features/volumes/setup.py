@@ -16,7 +16,7 @@ from holdfast.control.cluster.manager import (
 from holdfast.control.features.volumes import snapshot_class
 from holdfast.control.features.volumes.deleted_service import DeletedVolumeService
 from holdfast.control.features.volumes.local_driver import LocalCsiDriver
-from holdfast.control.features.volumes.moves import forecast
+from holdfast.control.features.volumes.moves import forecast_service
 from holdfast.control.features.volumes.moves.component import MoveDependencies, run_moves
 from holdfast.control.features.volumes.usage_service import VolumeUsageService
 from holdfast.control.registry.shipped_crds import CrdBundle
@@ -39,7 +39,7 @@ def register(manager: ControlManager) -> None:
     def services(rpc: RpcGuards) -> Iterator[ServiceHandler]:
         usage = VolumeUsageService(cache, manager.streams)
         yield from usage.handlers(rpc)
-        yield from forecast.handlers(manager, rpc)
+        yield from forecast_service.handlers(manager, rpc)
         yield from DeletedVolumeService(cache, registry, clock, usage.usage_of).handlers(rpc)
 
     hooks.crds.append(VOLUME_SNAPSHOTS)

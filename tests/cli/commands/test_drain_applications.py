@@ -43,7 +43,7 @@ def is_cordoned(cluster, node) -> bool:
     return bool(cluster.get("node", node)["spec"].get("unschedulable"))
 
 
-def test_a_refusal_changes_nothing_and_a_port_moves_on_request(shop):
+def test_a_rejected_drain_changes_nothing_and_a_port_moves_on_request(shop):
     home, other = NODES[:2]
     overrides = json.dumps({"spec": {"nodeName": home}})
     shop.run("run", "bare", "--image=app", "--overrides", overrides)
@@ -72,3 +72,16 @@ def test_only_a_drain_with_consent_changes_an_address(shop):
     for extra in (), ("--yes", "--no-move"):
         result = shop.attempt("drain", *flags, *extra)
         assert change not in result.out and "holdfast app move-ports web" in result.err
+
+
+def test_a_volume_that_cannot_move_refuses_the_drain_before_its_cordon(local_cluster, files):
+    """Hollow nodes have no data to send."""
+    project = {"name": "store", "services": {"db": QUICK | {"volumes": ["data:/data:nocopy"]}}}
+    (files / "compose.yaml").write_text(yaml.safe_dump(project | {"volumes": {"data": {}}}))
+    local_cluster.run("deploy", "-f", "compose.yaml")
+    selector = "compose.holdfast.dev/project=store"
+    node = local_cluster.items("pods", "-l", selector)[0]["spec"]["nodeName"]
+    error = local_cluster.refused("drain", node, "--pod-selector", selector, "--yes")
+    assert "store-data cannot move" in error and "--no-move" in error
+    assert not is_cordoned(local_cluster, node)
+    local_cluster.run("app", "remove", "--yes")

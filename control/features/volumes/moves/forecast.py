@@ -1,4 +1,4 @@
-"""The gRPC service VolumeMoves, with which a drain learns of an obstacle before its first change.
+"""Chooses the targets of a drain's moves, and finds their obstacles before anything changes.
 
 An application whose volumes are on two nodes needs both. So its groups all go to one node if they
 fit, and to the one that has most of its other volumes.
@@ -7,27 +7,23 @@ fit, and to the one that has most of its other volumes.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.api.core.v1.core_pb2 import Pod
-from holdfast.api.errors import ApiError, Reason
 from holdfast.api.features.volumes import moves
-from holdfast.api.features.volumes.volume_moves import FORECAST_MAX, SERVICE
 from holdfast.api.kinds.columns.storage import node_of
 from holdfast.api.objects import affinity, readiness, slots
 from holdfast.api.objects.application_labels import application_in
 from holdfast.api.objects.requests import MEMORY
 from holdfast.api.objects.storage import claims
 from holdfast.api.rpc.v1 import move_forecasts_pb2 as wire
-from holdfast.api.transport.handlers import ServiceHandler
 from holdfast.api.volumemoves.v1.volumemoves_pb2 import VolumeMove, VolumeMoveSpec
-from holdfast.control.access.authorization import authorize, decide
+from holdfast.control.access.authorization import decide
 from holdfast.control.controllers import file_handovers
 from holdfast.control.features.volumes.moves import move_rules, targets
 from holdfast.control.features.volumes.moves.move_rules import MoveGroup, UnmovableError
 from holdfast.control.planning.trials import copy_table
-from holdfast.control.rpc.interceptors import leader_only, unary
 from holdfast.control.scheduler.placement import PendingPod, create_view, place_on
 from holdfast.control.timeslice import Slices
 
@@ -36,27 +32,10 @@ if TYPE_CHECKING:
 
     from holdfast.api.identity import Identity
     from holdfast.control.cache import Cache
-    from holdfast.control.cluster.manager import ControlManager, RpcGuards
     from holdfast.control.scheduler.table import NodeTable
 
 
-def handlers(manager: ControlManager, rpc: RpcGuards) -> Iterator[ServiceHandler]:
-    """Yield the handler to register with the gRPC server."""
-
-    async def forecast(request: wire.MoveForecastRequest, caller: Identity) -> wire.MoveForecast:
-        if max(len(request.nodes), len(request.claims)) > FORECAST_MAX:
-            text = f"nodes and claims may each hold at most {FORECAST_MAX} names"
-            raise ApiError(Reason.BAD_REQUEST, text)
-        authorize(caller, "list", "pods", view=manager.cache)
-        planner = MovePlanner(manager.cache, request, caller, manager.new_rng())
-        return await planner.plan(manager.planner.node_table())
-
-    guarded = leader_only(rpc.require, forecast)
-    handler = unary("VolumeMoves/Forecast", rpc.authenticate, wire.MoveForecastRequest, guarded)
-    yield ServiceHandler(SERVICE, {"Forecast": handler})
-
-
-class _Departure(NamedTuple):
+class _MovingGroup(NamedTuple):
     """A group that looks for a target."""
 
     row: wire.PlannedMove
@@ -81,7 +60,7 @@ class MovePlanner:
         """Return the moves."""
         for _ in copy_table(table, self._view.table):
             await self._slices.pause()
-        by_owner: dict[tuple[str, object], list[_Departure]] = {}
+        by_owner: dict[tuple[str, object], list[_MovingGroup]] = {}
         seen: set[tuple[str, str]] = set()
         for namespace, _, name in (text.partition("/") for text in self._request.claims):
             await self._slices.pause()
@@ -89,18 +68,18 @@ class MovePlanner:
             owner = application_in(claim.labels) if claim else None
             if (namespace, name) in seen or (self._request.only_applications and owner is None):
                 continue
-            taken, departure = self._examine(namespace, name)
+            taken, moving = self._examine(namespace, name)
             seen.update((namespace, each) for each in taken)
-            if departure is not None:
-                by_owner.setdefault((namespace, owner or name), []).append(departure)
-        for key, departures in by_owner.items():
-            if not await self._place(departures, self._candidates(*key)):
-                for each in departures:
+            if moving is not None:
+                by_owner.setdefault((namespace, owner or name), []).append(moving)
+        for key, groups in by_owner.items():
+            if not await self._place(groups, self._candidates(*key)):
+                for each in groups:
                     if not await self._place([each], self._candidates(*key)):
                         each.row.obstacle = self._obstacle(each)
         return self._reply
 
-    def _examine(self, namespace: str, name: str) -> tuple[Sequence[str], _Departure | None]:
+    def _examine(self, namespace: str, name: str) -> tuple[Sequence[str], _MovingGroup | None]:
         """Add the row of a claim's group. Return its claims, and the group if it may move."""
         move = VolumeMove(spec=VolumeMoveSpec(claimName=name, force=self._request.force))
         move.metadata.namespace, cache = namespace, self._cache
@@ -127,7 +106,7 @@ class MovePlanner:
         if row.obstacle:
             return row.claims, None
         pending = [targets.replacement_of(self._view, pod, group) for pod in pods or [Pod()]]
-        return row.claims, _Departure(self._reply.moves[-1], group, pending)
+        return row.claims, _MovingGroup(self._reply.moves[-1], group, pending)
 
     def _admits(self, name: str, pods: Sequence[Pod]) -> bool:
         """Return whether a node stays, and has the labels that some pods require."""
@@ -151,29 +130,29 @@ class MovePlanner:
         staying = table.slots.keys() - {*self._request.nodes}
         return sorted(staying, key=lambda name: (-counts[name], -free[table.slots[name]], name))
 
-    async def _place(self, departures: Sequence[_Departure], candidates: Sequence[str]) -> bool:
+    async def _place(self, groups: Sequence[_MovingGroup], candidates: Sequence[str]) -> bool:
         """Give some groups the first node that takes them all, and return whether there is one."""
-        pods = [pod for each in departures for pod in each.pods]
+        pods = [pod for each in groups for pod in each.pods]
         for node in candidates:
             await self._slices.pause()
-            if any(move_rules.target_problem(self._cache, e.group, node) for e in departures):
+            if any(move_rules.target_problem(self._cache, e.group, node) for e in groups):
                 continue
             if all(place_on(self._view, pod, node, self._rng) for pod in pods):
-                for each in departures:
+                for each in groups:
                     each.row.target = node
                 return True
             for pod in pods:
                 self._view.table.forget(pod.key)
         return False
 
-    def _obstacle(self, departure: _Departure) -> str:
+    def _obstacle(self, moving: _MovingGroup) -> str:
         """Return why the first candidate cannot take a group."""
         node = min(self._view.table.slots.keys() - {*self._request.nodes}, default="")
-        problem = move_rules.target_problem(self._cache, departure.group, node)
-        for pod in () if problem else departure.pods:
+        problem = move_rules.target_problem(self._cache, moving.group, node)
+        for pod in () if problem else moving.pods:
             if place_on(self._view, pod, node, self._rng) is None:
                 problem = f'node "{node}": {targets.reasons_on(self._view, pod, node, self._rng)}'
                 break
-        for pod in departure.pods:
+        for pod in moving.pods:
             self._view.table.forget(pod.key)
         return f"no other node can take the data and its pods ({problem})"
