@@ -44,6 +44,7 @@ NAME_MAX = 253
 
 _POD = "Pod"
 _PARTS_THAT_READ = {
+    "Service": {wire.REPORT_NODE_PORTS, wire.REPORT_MACHINES},
     _POD: {
         wire.REPORT_STATES,
         wire.REPORT_CONTAINERS,
@@ -51,7 +52,6 @@ _PARTS_THAT_READ = {
         wire.REPORT_NODE_PORTS,
         wire.REPORT_MACHINES,
     },
-    "Service": {wire.REPORT_NODE_PORTS, wire.REPORT_MACHINES},
     "Ingress": {wire.REPORT_HOSTS, wire.REPORT_ROLES, wire.REPORT_MACHINES},
     names.CLAIM: {wire.REPORT_VOLUMES, wire.REPORT_MACHINES},
 }
