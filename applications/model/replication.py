@@ -17,6 +17,7 @@ from holdfast.api.values import quantity
 from holdfast.applications.model import descriptions, losses, placement, roles, slots
 from holdfast.applications.model.facts import CompileFacts
 from holdfast.applications.model.roles import VolumeUse
+from holdfast.system.structures import multimaps
 from holdfast.system.text import phrases
 
 if TYPE_CHECKING:
@@ -67,6 +68,12 @@ class ReplicationPlan(NamedTuple):
     def paused(self) -> list[str]:
         """The services that stop for the moves."""
         return sorted({name for each in self.conversions for name in each.services})
+
+    @property
+    def pauses(self) -> list[list[str]]:
+        """Those services in groups. The moves of two groups do not stop them at the same moment."""
+        groups = multimaps.grouped(self.conversions, lambda each: each.group[1]).values()
+        return sorted(sorted({name for e in group for name in e.services}) for group in groups)
 
 
 class _MountedClaim(NamedTuple):

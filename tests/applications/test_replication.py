@@ -63,8 +63,7 @@ async def test_each_volume_gets_the_class_of_its_use():
         ("shop-data", False, "10Gi"),
         ("shop-uploads", True, "10Gi"),
     ]
-    assert (plan.paused, plan.spread) == (["db", "web"], ["front", "web"])
-    assert len({each.group for each in plan.conversions}) == 2
+    assert (plan.pauses, plan.spread) == ([["db"], ["web"]], ["front", "web"])
 
 
 @pytest.mark.parametrize(("stated", "is_shared"), [({}, False), ({"shared": True}, True)])

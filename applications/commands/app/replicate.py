@@ -73,11 +73,9 @@ def _plan_lines(application: ApplicationClient, prepared: PreparedReplication) -
     yield "Plan:" if steps else "There is nothing to move."
     yield from (f"  {name:{column}}  {text}" for name, text in steps)
     if plan.paused:
-        verb = "stop" if len(plan.paused) > 1 else "stops"
-        yield (
-            f"  Downtime: the data is copied while the services run. Then"
-            f" {losses.listed(plan.paused)} {verb} for about {cells.duration(prepared.pause_s)}."
-        )
+        yield "  Downtime: the data is copied while the services run. Then these stop:"
+        pause = cells.duration(prepared.pause_s)
+        yield from (f"    {losses.listed(group)}, for about {pause}" for group in plan.pauses)
     elif steps:
         yield "  Downtime: none. The pods are replaced one at a time."
     for name, grace_s in prepared.slow_stops.items():
