@@ -80,8 +80,9 @@ class DrainPlan(NamedTuple):
                 yield f"{service.title} changes its address: port {listed} moves with its pod"
         for key in sorted(self.targets.keys() - mounted):
             yield f"the volume {key[1]} ({key[0]}) moves to {self.targets[key]}"
-        for each in self.movable_ports if moves_ports else ():
-            yield f"{title_of(each.metadata)} changes its address: {self._left_by(each)} closes"
+        if moves_ports:
+            for each in self.movable_ports:
+                yield f"{title_of(each.metadata)} changes its address: {self._left_by(each)} closes"
         for pod in self.commands:
             yield f"the one-off command in pod {pod.metadata.namespace}/{pod.metadata.name} ends"
 

@@ -86,9 +86,8 @@ def state_of(service: Service) -> Condition | None:
 def move_command(service: Service) -> str:
     """Return the command that takes a Service's ports off machines that are cordoned or down."""
     meta = service.metadata
-    if (project := meta.labels.get(COMPOSE_PROJECT)) and SERVICE_LABEL in meta.labels:
-        flags = f"-a {project} -n {meta.namespace}"
-        return f"holdfast app move-ports {meta.labels[SERVICE_LABEL]} {flags}"
+    if (project := meta.labels.get(COMPOSE_PROJECT)) and (name := meta.labels.get(SERVICE_LABEL)):
+        return f"holdfast app move-ports {name} -a {project} -n {meta.namespace}"
     return f"holdfast annotate service/{meta.name} -n {meta.namespace} {MOVE}="
 
 

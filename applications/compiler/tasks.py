@@ -56,9 +56,11 @@ def place(pod: PodDraft, spec: PodSpec, *, may_overlap: bool) -> None:
     if placement.constraints:
         for term in required.nodeSelectorTerms or [required.nodeSelectorTerms.add()]:
             term.matchExpressions.extend(placement.constraints)
+    labels = [*placement.spreadLabels]
     # Otherwise the scheduler would keep the volumes of all slots on one node, like any others.
-    has_claims = pod.service.templates.numbered and slots.SLOT_CLAIMS in pod.annotations
-    for label in dict.fromkeys((*placement.spreadLabels, *([_NODE] if has_claims else []))):
+    if pod.service.templates.numbered and slots.SLOT_CLAIMS in pod.annotations:
+        labels.append(_NODE)
+    for label in dict.fromkeys(labels):
         _spread(pod, spec, label, 1, "ScheduleAnyway").matchLabelKeys.append(templates.HASH_LABEL)
     if placement.maxPerNode:
         limit = _spread(pod, spec, _NODE, placement.maxPerNode, "DoNotSchedule")

@@ -86,7 +86,9 @@ def check(service: ServiceReading) -> None:
     }
     if is_forwarded:
         _check_forwarded(service, texts)
-    for proxy in _PROXIES if is_served else ():
+    if not is_served:
+        return
+    for proxy in _PROXIES:
         found = _misled_rule(proxy.rule, None if spec.http.passthrough else proxy.trust, texts)
         if found is None:
             continue

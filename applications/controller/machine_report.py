@@ -74,7 +74,9 @@ class MachineReporter(NamedTuple):
                 places[name] = VolumePlace(
                     machine, replicated.is_replicated(volume), is_shared and not machine
                 )
-        async for saved in iterate_in_slices(cache.list(backups.BACKUPS) if places else ()):
+        if not places:
+            return places
+        async for saved in iterate_in_slices(cache.list(backups.BACKUPS)):
             backup = saved.message
             if namespace not in backup.status.namespaces or not backups.is_good(backup, namespace):
                 continue

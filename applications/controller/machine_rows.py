@@ -24,8 +24,9 @@ NOTICE_S = 5
 """How long the leader takes to notice a silent node, and to act."""
 ELECTION_S = 15
 """The same for a control node. If it led, its successor first waits for all nodes to reconnect."""
-BLOCK_PAUSE_S, SHARED_PAUSE_S = 20, 90
-"""How long replicated volumes can wait for a machine. Shared ones wait for its locks to expire."""
+BLOCK_PAUSE_S, SHARED_PAUSE_S = 20, 150
+"""How long replicated volumes can wait for a machine. Shared ones wait for its locks to expire,
+and for another file server to take over."""
 
 
 class VolumePlace(NamedTuple):

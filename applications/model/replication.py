@@ -201,11 +201,9 @@ def _claims(spec: ApplicationSpec, report: ApplicationReport) -> Iterator[_Mount
         names = sorted(
             s.process or s.name for s in spec.services if descriptions.pod_of(s) in mates
         )
-        for name in (volume.name, *(further_claims(pattern, rows) if pattern else ())):
-            if name in rows:
-                yield _MountedClaim(
-                    rows[name], volume, names, group_of[users[0].name], bool(pattern)
-                )
+        further = further_claims(pattern, rows) if pattern else []
+        for name in filter(rows.__contains__, (volume.name, *further)):
+            yield _MountedClaim(rows[name], volume, names, group_of[users[0].name], bool(pattern))
 
 
 def _conversion(claim: _MountedClaim, use: VolumeUse, usage: ClaimUsage) -> VolumeConversion:

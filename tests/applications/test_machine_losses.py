@@ -104,7 +104,7 @@ async def test_a_pod_that_must_not_run_twice_is_replaced_when_it_was_predicted()
     ("mode", "can_stop", "own", "other"),
     [
         ("Once", True, ("Failover", 70), ("StoragePause", 20)),
-        ("Many", True, ("Failover", 90), ("StoragePause", 90)),
+        ("Many", True, ("Failover", 150), ("StoragePause", 150)),
         ("Once", False, ("StorageUnavailable", None), ("StorageUnavailable", None)),
     ],
 )

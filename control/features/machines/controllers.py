@@ -8,7 +8,7 @@ from __future__ import annotations
 from holdfast.api.features.machines import machines
 from holdfast.control.controllers.reconcile import ClusterView
 from holdfast.control.controllers.registration import ControllerRegistration, ControllerRegistry
-from holdfast.control.features.machines.managers import ManagerLabelController
+from holdfast.control.features.machines.manager_label import ManagerLabelController
 
 
 def register(controllers: ControllerRegistry) -> None:

@@ -13,6 +13,7 @@ from holdfast.control.recorder import EventRecorder
 from holdfast.control.registry import IdGenerator
 from holdfast.control.scheduler.loop import SchedulerLoop
 from tests.control.scheduler.clusters import rng
+from tests.support.async_waiting import advance_until
 from tests.support.objects import pod
 from tests.support.world import World
 
@@ -36,6 +37,16 @@ async def run_scheduler(
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         world.cache.verify()
+
+
+async def until(world: World, predicate: Callable[[], Any]) -> None:
+    """Run the controllers and the scheduler until `predicate` returns a true value."""
+
+    async def holds() -> Any:
+        await world.settle(agents=False)
+        return predicate()
+
+    await advance_until(world, holds)
 
 
 async def create_node(world: World, name: str, cpu: str = "2") -> None:

@@ -5,8 +5,13 @@ import pytest
 from holdfast.api.objects.labels import COMPOSE_PROJECT
 from holdfast.api.objects.storage import claims
 from holdfast.control.controllers.persistentvolume import ClaimBinder
-from tests.control.scheduler.harness import create_node, node_of, pod_requesting, run_scheduler
-from tests.control.scheduler.test_volumebinding import until
+from tests.control.scheduler.harness import (
+    create_node,
+    node_of,
+    pod_requesting,
+    run_scheduler,
+    until,
+)
 from tests.support.objects import claim
 from tests.support.volumes import mounting, resize_disk
 from tests.support.world import World

@@ -8,7 +8,6 @@ the node that is selected for its pod. `NAME` is the name of the fake CSI driver
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -23,8 +22,8 @@ from tests.control.scheduler.harness import (
     pod_requesting,
     run_scheduler,
     terminating_pods,
+    until,
 )
-from tests.support.async_waiting import advance_until
 from tests.support.fake_csi_driver import NAME, FakeCsiDriver, register
 from tests.support.objects import claim
 from tests.support.volumes import mounting, storage_class, volume
@@ -41,16 +40,6 @@ async def _world(*nodes: str) -> World:
         await create_node(world, name)
     world.start(ClaimBinder(), VolumeLifecycleController())
     return world
-
-
-async def until(world: World, predicate: Callable[[], Any]) -> None:
-    """Run the controllers and the scheduler until `predicate` returns a true value."""
-
-    async def holds() -> Any:
-        await world.settle(agents=False)
-        return predicate()
-
-    await advance_until(world, holds)
 
 
 def scheduling_message(world: World, name: str) -> str:

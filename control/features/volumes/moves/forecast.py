@@ -149,10 +149,9 @@ class MovePlanner:
         """Return why the first candidate cannot take a group."""
         node = min(self._view.table.slots.keys() - {*self._request.nodes}, default="")
         problem = move_rules.target_problem(self._cache, moving.group, node)
-        for pod in () if problem else moving.pods:
-            if place_on(self._view, pod, node, self._rng) is None:
+        for pod in moving.pods:
+            if not problem and place_on(self._view, pod, node, self._rng) is None:
                 problem = f'node "{node}": {targets.reasons_on(self._view, pod, node, self._rng)}'
-                break
         for pod in moving.pods:
             self._view.table.forget(pod.key)
         return f"no other node can take the data and its pods ({problem})"

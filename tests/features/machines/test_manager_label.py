@@ -6,7 +6,7 @@ from holdfast.api import identity
 from holdfast.api.features.machines import machines
 from holdfast.api.machines.v1.machines_pb2 import Machine
 from holdfast.api.objects.labels import MANAGER_LABEL
-from holdfast.control.features.machines.managers import ManagerLabelController
+from holdfast.control.features.machines.manager_label import ManagerLabelController
 from holdfast.control.registry.intents import Intent, IntentVerb
 from tests.support.world import World
 
