@@ -108,8 +108,8 @@ def _describe_placement(service: ServiceReading) -> None:
     for entry in given.get("preferences", ()):
         match = _LABEL.fullmatch(str(entry.get("spread"))) if isinstance(entry, dict) else None
         if match is None or names.qualified(match[1]):
-            reason = "each must have the form spread: node.labels.NAME"
-            service.refuse("deploy.placement.preferences", reason)
+            reason = "ignored, as in Swarm, unless it has the form spread: node.labels.NAME"
+            service.warn("deploy.placement.preferences", reason)
         elif match[1] not in placement.spreadLabels:
             placement.spreadLabels.append(match[1])
     if limit := given.get("max_replicas_per_node"):

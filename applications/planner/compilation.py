@@ -159,7 +159,7 @@ def _with_new_settings(earlier: Description, description: Description) -> Descri
         service.ClearField("maxRestarts")
         if new.HasField("maxRestarts") and descriptions.is_lasting(service):
             service.maxRestarts = new.maxRestarts
-        if descriptions.is_lasting(service):
+        if descriptions.is_lasting(service) and service.restart != new.restart:
             service.restart.CopyFrom(new.restart)
         if service.HasField("resolvedImage"):
             continue

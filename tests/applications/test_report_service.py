@@ -79,6 +79,7 @@ async def test_a_role_counts_only_in_its_namespace(omit_forbidden):
         (wire.REPORT_CONTAINERS, "pods"),
         (wire.REPORT_PODS, "pods"),
         (wire.REPORT_NODE_PORTS, "services"),
+        (wire.REPORT_MACHINES, "pods"),
         (wire.REPORT_HOSTS, "ingresses"),
         (wire.REPORT_ROLES, "ingresses"),
         (wire.REPORT_VOLUMES, "persistentvolumeclaims"),
@@ -86,7 +87,10 @@ async def test_a_role_counts_only_in_its_namespace(omit_forbidden):
     ],
 )
 async def test_each_part_needs_its_objects(part, resource):
-    await allow(shop := await deployed(), "deployments", "jobs", "cronjobs", "applications")
+    others = {"pods", "services"} - {resource}
+    await allow(
+        shop := await deployed(), "deployments", "jobs", "cronjobs", "applications", *others
+    )
     service = report_service(shop.world)
     assert (await service.report(request_for(), ADA)).services
     with pytest.raises(ApiError, match=f'resource "{resource}"'):

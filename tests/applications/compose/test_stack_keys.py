@@ -41,7 +41,6 @@ def test_a_constraint_becomes_node_affinity(tmp_path, constraint, key, operator,
         ({"deploy": {"placement": {"constraints": ["node.role = a"]}}}, "write KEY == VALUE"),
         ({"deploy": {"placement": {"constraints": ["node.role == a"]}}}, "manager or worker"),
         ({"deploy": {"placement": {"constraints": ["node.labels.a == b c"]}}}, "only letters"),
-        ({"deploy": {"placement": {"preferences": ["zone"]}}}, "spread: node.labels.NAME"),
         ({"deploy": {"mode": "global", "replicas": 2}}, "deploy.replicas: a global service"),
         ({"deploy": {"mode": "global-job"}}, "deploy.mode: a job cannot run on every node"),
         ({"deploy": {"endpoint_mode": "mesh"}}, "must be vip or dnsrr"),
@@ -60,6 +59,11 @@ def test_what_cannot_be_honored_is_refused(tmp_path, service, message):
     with pytest.raises(ApiError) as raised:
         compiled(tmp_path, service, volumes={"task": {"name": "a-{{.Task.ID}}"}})
     assert message in raised.value.message
+
+
+def test_a_preference_that_swarm_ignores_gets_a_warning(tmp_path):
+    result = compiled(tmp_path, {"deploy": {"placement": {"preferences": [{"spread": "zone"}]}}})
+    assert any("spread: node.labels.NAME" in each for each in result.warnings)
 
 
 def test_the_condition_none_outweighs_max_attempts(tmp_path):

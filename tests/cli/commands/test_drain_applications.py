@@ -7,12 +7,19 @@ import json
 import pytest
 import yaml
 
-from tests.support.hollow_cluster import NODES
+from tests.support.hollow_cluster import NODES, hollow_cluster
 
 pytestmark = pytest.mark.timeout(240)
 
 QUICK = {"image": "app", "restart": "always", "deploy": {"update_config": {"monitor": "1s"}}}
 PORT = 18317
+
+
+@pytest.fixture(scope="module")
+def local_cluster(tmp_path_factory):
+    """Start a separate cluster, because a drain would meet the volumes of other tests."""
+    with hollow_cluster(tmp_path_factory.mktemp("cluster")) as instance:
+        yield instance.inside("drains")
 
 
 @pytest.fixture
@@ -84,4 +91,4 @@ def test_a_volume_that_cannot_move_refuses_the_drain_before_its_cordon(local_clu
     error = local_cluster.refused("drain", node, "--pod-selector", selector, "--yes")
     assert "store-data cannot move" in error and "--no-move" in error
     assert not is_cordoned(local_cluster, node)
-    local_cluster.run("app", "remove", "--yes")
+    local_cluster.run("app", "remove", "--yes", "--delete-data")
