@@ -40,8 +40,8 @@ class ServiceFootprint(NamedTuple):
     """The pod of a scheduled task that is not suspended."""
 
     def depends_on(self, machine: str) -> bool:
-        """Return whether it has pods on a machine, and no ready one on another."""
-        return machine in self.pods and self.ready_on <= {machine}
+        """Return whether it has all its ready pods on a machine, or all pods if none is ready."""
+        return (self.ready_on or {*self.pods}) == {machine}
 
 
 class ApplicationFootprint(NamedTuple):

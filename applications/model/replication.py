@@ -72,6 +72,8 @@ class ReplicationPlan(NamedTuple):
     @property
     def pauses(self) -> list[list[str]]:
         """Those services in groups. The moves of two groups do not stop them at the same moment."""
+        if self.machine:  # Out of the pool, each claim moves alone.
+            return sorted([*each.services] for each in self.conversions)
         groups = multimaps.grouped(self.conversions, lambda each: each.group[1]).values()
         return sorted(sorted({name for e in group for name in e.services}) for group in groups)
 

@@ -129,15 +129,16 @@ async def prepare(
 async def carry_out(
     application: ApplicationClient, prepared: PreparedReplication, observer: ReplicationObserver
 ) -> None:
-    """Carry out a plan, and return when the services that it has touched are ready."""
+    """Carry out a plan, and return when the services with volumes are ready."""
     mark = {names.REPLICATED_ANNOTATION: None if prepared.is_undo else "true"}
     await _annotate(application, APPLICATIONS, application.object_name, mark)
     await _enlarge(application, prepared.plan.conversions)
     await _convert(application, prepared, observer)
     await _colocate(application, prepared.spec)
     deployed = {each.name: each for each in await services.list_all(application)}
-    for name in (each for each in prepared.plan.paused if each in deployed):
-        await _until_ready(application, deployed[name], observer)
+    for service in deployed.values():
+        if service.claims:  # The moves of an interrupted run may have stopped it.
+            await _until_ready(application, service, observer)
     if not prepared.is_undo:
         found = await report(application)
         crowded = replication.crowded(prepared.spec, found)

@@ -62,6 +62,13 @@ async def test_a_service_with_a_ready_pod_elsewhere_stays_up():
     assert await lines(shop) == {"n1 and n2": "Nothing happens.", "any other": "Nothing happens."}
 
 
+async def test_a_service_without_a_ready_pod_needs_neither_of_its_machines():
+    await (shop := await shop_with({"web": TWO})).move_pod("web", "n2")
+    for entry in shop.world.cache.list("pods"):
+        await shop.world.do(shop.world.running(entry, ready="False"))
+    assert await outages(shop) == {}
+
+
 @pytest.mark.parametrize(
     ("voters", "expected"),
     [
