@@ -23,7 +23,7 @@ export function Machines({ target, revision }) {
   const listed = (/** @type {string[]} */ names) =>
     html`<span class="wrapped">${names.join(", ") || "None"}</span>`;
   const rows = machines.map(({ name, services, volumes, loss }) => [
-    html`<strong class="wrapped">${name}</strong>`,
+    html`<strong class="nowrap">${name}</strong>`,
     listed(services),
     listed(volumes),
     html`<span class="wrapped">${loss}</span>`,
