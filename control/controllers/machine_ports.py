@@ -255,7 +255,7 @@ class _PortClaim:
         return ""
 
     def _user(self, name: str, port: HostPortKey) -> str:
-        """Return who else has a host port. The Service's own pods may, from an earlier release."""
+        """Return the other owner of a host port. Its own pods bind it if their mode was host."""
         for other in self._view.by_index("namespaces", port_grants.INDEX, port_grants.HAS_GRANTS):
             if other.key.name != self._namespace and port in port_grants.granted(other.message):
                 return "another namespace"

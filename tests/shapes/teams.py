@@ -89,7 +89,7 @@ def run_seed(shared: SharedCluster, seed: int, report: Path) -> list[str]:
 
 
 class TeamAccount:
-    """A non-admin user with a namespace, who runs every command in a project's folder."""
+    """The account of a user with the role edit. Its commands run in the project's folder."""
 
     def __init__(self, shared: SharedCluster, namespace: str) -> None:
         self._shared, self.namespace, self.host = shared, namespace, f"{namespace}.example.com"
